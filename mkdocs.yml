@@ -83,6 +83,7 @@ nav:
       - reference/disks.md
       - reference/requests.md
       - reference/raft.md
+      - reference/settling.md
       - reference/failpoints.md
       - reference/planted-bugs.md
       - reference/gate-file.md

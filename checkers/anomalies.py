@@ -261,6 +261,8 @@ _OF_DATA: Final = {
         "A key of an earlier epoch of a long run was lost or has changed, although nothing wrote it."),
     "cold-key-changed": Description("cold-keys", "Cold key changed",
         "An old key beside the workload was lost, has changed or has come back, although nothing wrote it."),
+    "surviving-lock": Description("settling", "Surviving lock",
+        "After the faults, an expired lock stayed although a store acknowledged its removal again and again."),
     "lost-row": Description("rows", "Lost row", "A row was acknowledged, but a later read does not have it."),
     "doubled-row": Description("rows", "Doubled row", "A row was written once, but it is there twice."),
     "sold-twice": Description("stock", "Sold twice", "The same piece was sold to two customers."),
@@ -290,6 +292,8 @@ _OF_PROGRAMS: Final = {
     "duplicate-insert": Description("fuzz", "Duplicate insert", "An insert of a key that existed was committed."),
     "wrong-retry": Description("fuzz", "Wrong answer to a repeated request",
         "The answer to a request was lost, and its repetition got one that the first could not have got."),
+    "stuck-call": Description("fuzz", "Call that does not return",
+        "A call repeatedly stayed open after all other transactions had ended and their locks had expired."),
 }  # fmt: skip
 _OF_CLUSTER: Final = {
     "server-crash": Description("servers", "Server crashed",

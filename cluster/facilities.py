@@ -27,6 +27,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         proxy: stands between the clients and the servers, or the service, if a fault needs it.
         routes: ``SERVER=PROXY`` for each server that the clients reach through the proxy.
         names: name and address of each server whose name this machine does not know.
+        name_at: returns the name of the node at ``HOST:PORT``.
         session: how the clients use an SQL database.
         service: the service above the cluster, whose process faults treat as a client.
         upgrades: upgrades the nodes.
@@ -42,6 +43,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     proxy: Proxy | None = None
     routes: Sequence[str] = ()
     names: tuple[tuple[str, str], ...] = ()
+    name_at: Callable[[str], str] = str
     session: Session | None = None
     service: ClientProcesses | None = None
     upgrades: Upgrades | None = None

@@ -54,7 +54,7 @@ from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.handovers import Handovers
-from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec, layer_named
+from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec, store_layers
 from quorumquake.cluster.tikv.leases import why_no_drift
 from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
@@ -514,7 +514,7 @@ def _stop_timeout_s(options: DockerOptions) -> int:
     If one of our layers shortens TiKV's graceful shutdown, a store that still runs after a few seconds is waiting for a
     PD that is down, and would never end by itself.
     """
-    servers = (layer_named(name).get("server", {}) for name in options.kv_layers)
+    servers = (layer.get("server", {}) for layer in store_layers(options).values())
     return QUICK_STOP_S if any("graceful-shutdown-timeout" in server for server in servers) else STOP_S
 
 

@@ -106,7 +106,7 @@ class ActiveFaults:
             Exception: the first error, after all other effects were removed.
         """
         effects = list(reversed(fault.effects))
-        evidence = await _all_evidence([(label(effect), self._remove(fault, effect)) for effect in effects])
+        evidence = await _all_evidence([(label(effect), self.remove(fault, effect)) for effect in effects])
         self.by_id.pop(fault.id, None)
         errors = [self._strobe_errors.pop(effect) for effect in effects if effect in self._strobe_errors]
         parts = evidence.measured.values() if len(effects) > 1 else ()
@@ -153,7 +153,8 @@ class ActiveFaults:
             self._waiting.remove(entry)
             return await self._change(effect, before, [*before, effect])
 
-    async def _remove(self, fault: ActiveFault, effect: Effect) -> Evidence:
+    async def remove(self, fault: ActiveFault, effect: Effect) -> Evidence:
+        """Undo one effect of a fault, and return the evidence. After an error, the effect stays registered."""
         entry = (fault.id, effect)
         async with self._lock_of(effect.resource):
             if entry in self._waiting:  # its injection was cancelled before it began

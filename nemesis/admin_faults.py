@@ -14,7 +14,6 @@ from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault, Par
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams, complete_key
 
-REPLICAS: Final = 3  # of a region, by default
 ATTEMPTS: Final = 3
 ATTEMPT_S: Final = 1.0
 MOVE_S: Final = 2.5  # for an attempt that copies data
@@ -89,7 +88,7 @@ class RegionTransfer(_RegionFault):
 
     def max_count(self, topology: Topology) -> int | None:
         """Return 0 if there are no keys, or no store is free to take a replica; otherwise None, for no limit."""
-        return super().max_count(topology) if len(topology.stores) > REPLICAS else 0
+        return super().max_count(topology) if topology.has_spare_store else 0
 
 
 class Merge(_RegionFault):

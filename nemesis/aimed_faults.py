@@ -18,6 +18,7 @@ from quorumquake.cluster.api.requests import REQUEST_KINDS, ClientRequests
 from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis.churn import attempt
 from quorumquake.nemesis.effects import Late
 from quorumquake.nemesis.fault import InstantFault, Parameter
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
@@ -212,13 +213,12 @@ async def _order_change(change: str, key: bytes, next_leader: str, faults: Fault
 
     The evidence says how long after ``began``, a time on the event loop's clock, PD reported the change.
     """
-    try:
-        if change in ("split", "merge"):
-            evidence = await (faults.split_region if change == "split" else faults.merge_region)(key)
-        else:
-            evidence = await cast("Aims", faults).hand_over(key, next_leader)
-    except Exception as error:  # noqa: BLE001 (PD refuses, for instance because the region is moving already)
-        return Evidence(verified=False, measured={"error": str(error)})
+    if change in ("split", "merge"):
+        evidence = await attempt((faults.split_region if change == "split" else faults.merge_region)(key))
+    else:
+        evidence = await attempt(cast("Aims", faults).hand_over(key, next_leader))
+    if "error" in evidence.measured:
+        return evidence
     took_ms = round(1000 * (asyncio.get_running_loop().time() - began))
     return Evidence(evidence.verified, {**evidence.measured, "changed_at_ms": took_ms})
 

@@ -292,13 +292,19 @@ class NemesisClient:
     async def _under(self, active: ActiveFault, effects: Sequence[Effect]) -> AsyncIterator[Evidence]:
         """Keep ``effects`` in force while the block runs, and yield the evidence of their injection.
 
-        After an error, ``_perform`` undoes them.
+        After an error, ``_perform`` undoes them. In a nested block, they replace the outer effects without a gap.
         """
         if not effects:
             yield Evidence(verified=True)
             return
-        self._write_to_journal(active, effects)
-        yield await self._active.inject(active, effects)
+        outer_entry = self._entries.get(active.id)
+        outer_effects = list(active.effects)
+        self._write_to_journal(active, [*outer_effects, *effects])
+        self._mark_undone(outer_entry)  # the new entry has its effects
+        evidence = await self._active.inject(active, effects)
+        for effect in outer_effects:
+            await self._active.remove(active, effect)
+        yield evidence
         await self._undo(active)
 
     async def _undo_leftovers(self, fault: ActiveFault) -> None:

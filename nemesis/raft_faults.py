@@ -35,6 +35,7 @@ class _Disturbance(NamedTuple):
 
 _DRAWN: Final = (
     _Disturbance(("leader>follower",), ("delay", "hold"), ("append", "snapshot")),  # it lags, but knows its leader
+    _Disturbance(("leader>second-follower",), ("hold", "lose"), ("append",)),  # five replicas survive two that lag
     _Disturbance(("leader>follower",), ("delay", "hold", "lose")),
     _Disturbance(("*>follower", "follower>*"), ("hold", "lose")),  # it may be removed or merged meanwhile
     _Disturbance(("*>leader", "leader>*"), ("hold", "lose")),  # it is deposed while its store serves
@@ -56,7 +57,12 @@ def members_at(plan: FaultParams, situation: Situation) -> RegionMembers:
     """Return the stores of the region of a plan's key. Raise NotApplicable without a leader and two followers."""
     if not situation.keys:
         raise NotApplicable("the workload has no keys")
-    members = cast("RaftMessages", situation.faults).members_of(situation.keys[plan["key"]])
+    return members_of(situation.keys[plan["key"]], situation)
+
+
+def members_of(key: bytes, situation: Situation) -> RegionMembers:
+    """Return the stores of the region of ``key``. Raise NotApplicable without a leader and two followers."""
+    members = cast("RaftMessages", situation.faults).members_of(key)
     if members is None or len(members.followers) < 2:
         raise NotApplicable("the region does not have a leader and two followers just now")
     return members
@@ -71,7 +77,11 @@ class RaftFault(Fault):
 
     def why_impossible(self, topology: Topology) -> str:
         """Return why the cluster cannot have the fault, such as a lack of replication; empty if it can."""
-        return super().why_impossible(topology) or ("it needs three stores" if len(topology.stores) < 3 else "")
+        if reason := super().why_impossible(topology):
+            return reason
+        if len(topology.stores) < len(ROLES):
+            return "it needs three stores"
+        return "it needs three replicas" if topology.replicas < len(ROLES) else ""
 
     def with_links(self, given: Mapping[str, Any], topology: Topology, roles: Sequence[str]) -> FaultParams:
         """Return a scenario's checked parameters. The ends of its links may be stores or ``roles``."""
@@ -86,6 +96,8 @@ class DisturbedMessages(RaftFault, LastingFault):
 
     kind = "raft-messages"
     wording = ("fault of Raft messages", "faults of Raft messages")
+    follows_tick = True
+    percent_beside_all = 40
     real_ms = 200
     parameters = (
         Parameter("action", choice("lose", "hold", "delay"), default="lose"),
@@ -110,7 +122,7 @@ class DisturbedMessages(RaftFault, LastingFault):
             plan["messages"] = list(drawn.messages)
         plan["percent"] = drawn.percent
         if plan["action"] == "delay":
-            plan["delay_ms"] = stream.choice(DELAYS_MS)
+            plan["delay_ms"] = topology.scaled(stream.choice(DELAYS_MS))
         return plan
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:

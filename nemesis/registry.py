@@ -25,7 +25,7 @@ from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplaceme
 from quorumquake.nemesis.network_faults import Degrade, Delay, Partition, ZoneLoss
 from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
 from quorumquake.nemesis.raft_faults import DisturbedMessages
-from quorumquake.nemesis.raft_triggers import TRIGGERED
+from quorumquake.nemesis.raft_strikes import TRIGGERED
 from quorumquake.nemesis.request_faults import Requests
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.targets import FaultParams

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from quorumquake.cluster.api import Evidence, Faults
+from quorumquake.cluster.api import CombinedFaults, Evidence, Faults
 from quorumquake.harness.core.op import AWAIT_REPLICAS, LEAD_FROM
 
 POLL_S: Final = 0.2
@@ -15,7 +15,8 @@ async def perform_replica_step(f: str, value: dict[str, Any], faults: Faults) ->
     """Carry out the nemesis operation ``f`` with the arguments in ``value``, and return its evidence.
 
     - ``lead-from`` makes the replica with the number ``replica`` the leader of each region.
-    - ``await-replicas`` waits until every region has all its replicas, at most ``limit_s`` seconds.
+    - ``await-replicas`` waits until every region has all its replicas, at most ``limit_s`` seconds. It records their
+      number, if PD says it.
     """
     if f == LEAD_FROM:
         return await faults.lead_from(value["replica"])
@@ -24,4 +25,7 @@ async def perform_replica_step(f: str, value: dict[str, Any], faults: Faults) ->
     deadline = clock.time() + value["limit_s"]
     while (incomplete := await faults.incomplete_regions()) and clock.time() < deadline:  # noqa: ASYNC110
         await asyncio.sleep(POLL_S)
-    return Evidence(not incomplete, {"incomplete_regions": incomplete})
+    measured = {"incomplete_regions": incomplete}
+    if isinstance(faults, CombinedFaults) and (replicas := await faults.replica_count()):
+        measured["replicas"] = replicas
+    return Evidence(not incomplete, measured)

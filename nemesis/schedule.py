@@ -21,8 +21,8 @@ from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.replaced import Replaced, replaces
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.nemesis.fault import LastingFault
-from quorumquake.nemesis.registry import CHURN, FAULTS, NEMESES, RAFT, names_of
+from quorumquake.nemesis.fault import Fault, LastingFault
+from quorumquake.nemesis.registry import FAILPOINTS, FAULTS, NEMESES, names_of
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, ElectionTimes, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.targets import FaultParams, describe_targets
@@ -37,6 +37,9 @@ OUTAGE_NS: Final = 5 * SECOND
 SLOW_NS: Final = {"stop": 40 * SECOND, "membership": 70 * SECOND}
 KIND_NS: Final = 2 * SECOND  # the least time from the start of one kind to that of the next
 CALM_END_NS: Final = 15 * SECOND
+# Only the nemeses up to this one get their time in a random order. A longer list would be shuffled differently, and a
+# seed would leave out other nemeses than in earlier releases.
+_SHUFFLED: Final = list(NEMESES).index(FAILPOINTS) + 1
 
 
 class UpgradePlan(msgspec.Struct, frozen=True):
@@ -168,7 +171,8 @@ def draw_schedule(
     overlap, those of one kind do not. Disruptive faults, after which regions may have to elect leaders, are spread over
     a round, and most of them are followed by time to recover. Some partitions return after they have healed. Most
     partitions that cut off a region's leader get a clock skew beside them, if both kinds are requested: leases must
-    survive this combination, which would rarely occur by chance. Kinds with fixed times keep to these.
+    survive this combination, which would rarely occur by chance. Kinds with fixed times keep to these, even
+    where two of their faults overlap.
 
     Args:
         kinds: the requested kinds (``nemesis.registry.Selection.kinds``).
@@ -187,12 +191,12 @@ def draw_schedule(
     for kind in kinds:
         if reason := FAULTS[kind].why_impossible(topology):
             raise UsageError(f"the fault {kind} is not possible here: {reason}")
-    fixed = {kind: FAULTS[kind].fixed_times(limit_ns) for kind in kinds}
+    fixed = {kind: _fixed_times(FAULTS[kind], topology, limit_ns) for kind in kinds}
     drawn = [kind for kind in kinds if not fixed[kind]]
     builder = ScheduleBuilder(drawn, topology, streams, limit_ns, elections)
     for kind in FAULTS:  # this order numbers the faults that start at the same time
         if fixed.get(kind):
-            builder.add_at_fixed_times(kind, fixed[kind])
+            builder.add_at_fixed_times(kind, fixed[kind][: FAULTS[kind].max_count(topology)])
     if not drawn:
         return Schedule.of(builder.faults, limit_ns)
     calm_ns = builder.calm_start_ns if calm_start else 0
@@ -209,6 +213,14 @@ def draw_schedule(
         if start + MARGIN_NS >= limit_ns - calm_end_ns or not builder.add_next(start):
             return Schedule.of(builder.faults, limit_ns)
         slot += 1
+
+
+def _fixed_times(fault: Fault, topology: Topology, limit_ns: int) -> Sequence[tuple[int, int]]:
+    """Return the starts and durations of a kind that is not drawn at random, scaled to Raft's tick if it follows it."""
+    if not fault.follows_tick:
+        return fault.fixed_times(limit_ns)
+    times = fault.fixed_times(limit_ns * SECOND // topology.scaled(SECOND))
+    return [(topology.scaled(start), topology.scaled(duration)) for start, duration in times]
 
 
 def short_run_calm_ns(limit_ns: int) -> int:
@@ -232,8 +244,7 @@ def choose_left_out(
         election_ns: how long the clients need to recover after a leader has gone.
     """
     needs = {name: _need_ns(name, election_ns) for name in names}
-    # A longer list would be shuffled differently, and a seed would leave out other nemeses than in earlier releases.
-    order = stream.shuffle([name for name in NEMESES if name not in (RAFT, CHURN)])
+    order = [*stream.shuffle(list(NEMESES)[:_SHUFFLED]), *list(NEMESES)[_SHUFFLED:]]
     candidates = [name for name in order if name in optional and name in needs]
     kept = [name for name in names if name not in candidates]
     for name in sorted(candidates, key=lambda name: (not needs[name], name in SLOW_NS)):
@@ -250,6 +261,12 @@ def _need_ns(name: str, election_ns: int) -> int:
     """Return how long one fault of a nemesis may keep the cluster from serving; 0 if it is not disruptive."""
     is_disruptive = any(fault.recovery_ms for fault in NEMESES[name].faults)
     return SLOW_NS.get(name, OUTAGE_NS) + election_ns if is_disruptive else 0
+
+
+def thinned(schedule: Schedule, stream: Stream) -> Schedule:
+    """Return the schedule with only ``percent_beside_all`` of the faults of each kind, so that clients succeed."""
+    kept = (fault for fault in schedule.faults if stream.chance(FAULTS[fault.kind].percent_beside_all, 100))
+    return Schedule.of(kept, schedule.limit_ns)
 
 
 def tightened(schedule: Schedule) -> Schedule:

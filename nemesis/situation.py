@@ -10,6 +10,7 @@ from typing import Final, Protocol
 import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults, Node
+from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS
 from quorumquake.cluster.api.requests import ClientRequests
 from quorumquake.cluster.facilities import ClientProcesses
 from quorumquake.cluster.proxy import Proxy
@@ -32,6 +33,8 @@ class Topology(msgspec.Struct, frozen=True):
         aspects: those of ``cluster.api.ASPECTS`` in which the network can be degraded.
         others: the nodes with other roles than ``pd`` and ``tikv``.
         zones: the nodes of each zone.
+        replicas: the replicas of each region, for drawing faults before PD runs.
+        tick_ms: Raft's tick, for drawing faults whose times depend on elections and leases.
     """
 
     pds: tuple[str, ...]
@@ -41,6 +44,17 @@ class Topology(msgspec.Struct, frozen=True):
     aspects: tuple[str, ...] = BASIC_ASPECTS
     others: tuple[Node, ...] = ()
     zones: Mapping[str, tuple[str, ...]] = {}
+    replicas: int = USUAL_REPLICAS
+    tick_ms: int = QUICK_TICK_MS
+
+    @property
+    def has_spare_store(self) -> bool:
+        """Whether each region has a store without one of its replicas, to which a replica can move."""
+        return len(self.stores) > self.replicas
+
+    def scaled(self, time: int) -> int:
+        """Convert a time that suits the tick ``QUICK_TICK_MS`` to one with as many ticks of this cluster."""
+        return time * self.tick_ms // QUICK_TICK_MS
 
     @property
     def servers(self) -> tuple[str, ...]:

@@ -9,10 +9,10 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.store.programs import CHECKER, Violation
+from quorumquake.checkers.store.programs import CHECKER, CRASH, STUCK, Violation
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.steps import AIMED_FAULTS, FAULTS, ORDERS, SCANS, Step, StepOutcome, Trace
+from quorumquake.harness.core.steps import FAULTS, HISTORIES, ORDERS, SCANS, Step, StepOutcome, Trace
 from quorumquake.harness.core.text import count, length, listed, printable
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
 from quorumquake.harness.history.run_folder import REPORT
@@ -23,10 +23,12 @@ from quorumquake.reports.terminal import Page
 from quorumquake.reports.wording import describe_anomaly
 
 _OF_LIBRARY: Final = {"fail": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN, "ignore": ExitCode.VALID}
+_VERBS: Final = {"hold": "hold its", "lose": "lose the answer to", "abandon": "die before its", "repeat": "repeat its"}
 _HOW: Final = {
     "async": "by async commit",
     "one-phase": "in one phase",
     "values": "with values",
+    "undone": "and roll the statement back",
     "follower": "from a follower",
     "earlier": "at the last snapshot",
     "highest": "at the highest timestamp",
@@ -63,13 +65,16 @@ class FuzzFinding(msgspec.Struct):
     exit_code: int = ExitCode.ANOMALY
 
     def __post_init__(self) -> None:
-        _, step, _ = self.trace.rows()[self.violation.steps[0] - 1]
+        steps = self.violation.steps
+        call = self.trace.rows()[steps[0] - 1][1].call if steps else "program"
         self.anomaly = self.violation.anomaly_in(self.trace)
         blamed = "client-go" if self.violation.by_library else "TiKV"
+        if self.anomaly == STUCK:
+            blamed = "TiKV or client-go"
         if self.partly_shrunk:
             blamed += ", partly shrunk"
         kinds = " ".join(sorted(self.trace.program.kinds)) if self.repeated else "not shrunk"
-        self.signature = f"{self.anomaly} in {step.call} by {blamed} [{kinds}]"
+        self.signature = f"{self.anomaly} in {call} by {blamed} [{kinds}]"
 
     @property
     def heading(self) -> str:
@@ -87,7 +92,7 @@ class FuzzFinding(msgspec.Struct):
         rows = self.trace.rows()
         table = []
         for number, step, outcome in rows:
-            who = f"T{step.txn}" if step.txn else "servers" if step.call in ORDERS else "reader"
+            who = f"T{step.txn}" if step.txn else "servers" if step.call in (*ORDERS, *HISTORIES) else "reader"
             overtaken = [other for other, _, later in rows[number:] if later.began < outcome.ended]
             result = _result(step, outcome) + (f" (pending until step {overtaken[-1]})" if overtaken else "")
             label = "end" if number == len(rows) else ""
@@ -104,15 +109,16 @@ class FuzzFinding(msgspec.Struct):
 
 
 def _call(number: int, step: Step) -> str:
-    if step.call in AIMED_FAULTS:
+    if step.call in _VERBS:
         request = "commit or rollback" if step.mode == "decision" else step.mode
-        verb = {"hold": "hold its", "lose": "lose the answer to", "abandon": "die before its"}[step.call]
-        return f"{verb} {request}" + (f" of {step.keys}" if step.keys else "")
+        return f"{_VERBS[step.call]} {request}" + (f" of {step.keys}" if step.keys else "")
     value = f"= {number}" if step.call in ("put", "insert") else ""
     return " ".join(filter(None, (step.call, " ".join(step.keys), value, _HOW.get(step.mode, step.mode))))
 
 
 def _result(step: Step, outcome: StepOutcome) -> str:
+    if outcome.status == "info" and not outcome.error:
+        return "unknown"
     if outcome.status != "ok":
         return f"{'failed' if outcome.status == 'fail' else 'unknown'}: {printable(outcome.error, 90)}"
     values = ", ".join(f"{key} = {value}" if value else f"no {key}" for key, value in outcome.values)
@@ -157,10 +163,11 @@ class FuzzResult(msgspec.Struct):
     interrupted: bool = False
     warnings: list[str] = []
 
-    def conclude(self, entries: Sequence[KnownAnomaly], *, client_ended: bool) -> None:
+    def conclude(self, entries: Sequence[KnownAnomaly], *, client_ended: bool, crashes_differ: bool = False) -> None:
         """Apply the ``--known`` entries and ``--client-anomalies``, and set ``exit_code`` and ``headline``.
 
-        ``client_ended`` says that the client crashed, so the result cannot be valid.
+        ``client_ended`` says that the client crashed, so the result cannot be valid. ``crashes_differ`` says that
+        servers crashed in several ways, so one accepted finding does not cover all crashes.
         """
         for entry in entries:
             described = [each for each in self.findings if entry.describes(each.anomaly, each.signature)]
@@ -175,11 +182,13 @@ class FuzzResult(msgspec.Struct):
         for each in new:
             each.exit_code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
         anomalies = sum(each.exit_code == ExitCode.ANOMALY for each in new)
+        is_crash_known = not crashes_differ and any(each.known for each in self.findings if each.anomaly == CRASH)
         ends = (  # the worst first
-            (self.crashes, ExitCode.ANOMALY, "Anomaly found: a server crashed"),
+            (self.crashes and not is_crash_known, ExitCode.ANOMALY, "Anomaly found: a server crashed"),
             (anomalies, ExitCode.ANOMALY, f"Anomaly found: {count(anomalies, 'program')} broke a promise"),
             (self.failure, ExitCode.ENVIRONMENT, f"Failed: {self.failure}"),
             (self.interrupted, ExitCode.INTERRUPTED, "Interrupted"),
+            (self.crashes, ExitCode.UNKNOWN, "Unknown: a known crash ended the search; avoid it with --without"),
             (client_ended, ExitCode.UNKNOWN, "Unknown: client-go crashed; see client.log"),
             (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
             (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),

@@ -32,6 +32,7 @@ from quorumquake.workloads.parts.bank_client import BankClient, open_accounts
 from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec, initial_record
 from quorumquake.workloads.parts.base import read_share
 from quorumquake.workloads.parts.epochs import InEpochs
+from quorumquake.workloads.parts.hot_account import HotAccount
 from quorumquake.workloads.parts.modes import PLAIN
 from quorumquake.workloads.parts.readback import ReadbackGenerator
 
@@ -60,6 +61,9 @@ class Bank(InEpochs):
         WorkloadOption("max_transfer", 5, "the largest amount moved at once", minimum=1),
         read_share(),
         WorkloadOption("scans", "forward", "the direction of scans", tuple(VIAS_BY_SCANS), added_later=True),
+        WorkloadOption(
+            "lock_runs", 0, "the longest run of lock and rollback records on one account", minimum=0, added_later=True
+        ),
     )
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
@@ -74,6 +78,11 @@ class Bank(InEpochs):
         self._codec = RecordCodec(run_id)
         self._vias = VIAS_BY_SCANS[self.options.get("scans", "forward")]
         self._temporary = TemporaryAccounts(temporary)
+        longest_run = self.options.get("lock_runs", 0)
+        if longest_run and permanent < 3:
+            raise UsageError(f"lock_runs reserves one account, so accounts must be at least 3, not {permanent}")
+        self._ordinary = permanent - 1 if longest_run else permanent  # the accounts that any transfer may use
+        self._hot = HotAccount(self._ordinary, longest_run) if longest_run else None
 
     def keys(self) -> Sequence[bytes]:
         """Return the keys of the accounts."""
@@ -116,16 +125,17 @@ class Bank(InEpochs):
         """Draw a transfer between two accounts. Some transfers open or close an account."""
         number = next(self.unique)
         amount = draw.between(1, self.options["max_transfer"])
-        accounts = [*range(self.options["accounts"]), *self._temporary.open]
-        if draw.chance(*OPEN_OR_CLOSE_CHANCE) and (
-            change := self._temporary.draw_change(draw, self.options["accounts"], amount)
-        ):
+        accounts = [*range(self._ordinary), *self._temporary.open]
+        if draw.chance(*OPEN_OR_CLOSE_CHANCE) and (change := self._temporary.draw_change(draw, self._ordinary, amount)):
             return "transfer", {"id": number, **change}
         source, target = draw.sample(accounts, 2)
-        return "transfer", {"id": number, "from": source, "to": target, "amount": amount}
+        transfer = {"id": number, "from": source, "to": target, "amount": amount}
+        return "transfer", self._hot.involve(transfer, draw) if self._hot else transfer
 
     def observe(self, op: Op) -> None:
-        """When a transfer completes, update the tracked state of the accounts that are opened and closed in the run."""
+        """Update the tracked state of the hot account, and of the accounts that are opened and closed in the run."""
+        if op.f == "transfer" and self._hot:
+            self._hot.observe(op)
         if op.f == "transfer" and op.type != INVOKE:
             self._temporary.observe(op)
 

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant, Undecided
 from quorumquake.cluster.api import CHOOSE_LEADERS
+from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.api.store import ReadsReplicas
 from quorumquake.harness.core.generators import (
     clients,
@@ -33,7 +34,6 @@ from quorumquake.workloads.parts.base import FINAL_NS, RETRY_NS, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction, TxnClient
 from quorumquake.workloads.parts.values import decode
 
-REPLICAS: Final = 3  # of each region
 MOST: Final = 4  # keys that a transaction changes
 COMPLETE_S: Final = 30  # for replicas that are behind after the faults
 CHOICE_NS: Final = 15 * SECOND  # for reads from a replica that does not lead
@@ -54,6 +54,7 @@ class Replicas(SingleKeys):
     OPTIONS = (WorkloadOption("keys", 64, "how many keys there are", minimum=MOST), read_share(10))
     _ts: int | None = None  # at which all replicas are read
     _last: int | None = None  # the replica that was read last
+    _replicas: int = USUAL_REPLICAS  # of each region
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
         """Read all keys from one replica for ``compare``; run any other operation as a transaction."""
@@ -92,7 +93,9 @@ class Replicas(SingleKeys):
         return "change", [keys[deletes:], keys[:deletes], next(self.unique)]
 
     def observe(self, op: Op) -> None:
-        """After a successful read of a whole replica, remember which, and the timestamp for reading the others."""
+        """Remember how many replicas PD wants, which one was read last, and the timestamp for reading the others."""
+        if op.f == AWAIT_REPLICAS:
+            self._replicas = max(self._replicas, _replicas_to_read([op]))
         if op.f == "compare" and op.type == OK:
             self._ts = op.value["ts"]
             self._last = op.value["replica"]
@@ -104,8 +107,10 @@ class Replicas(SingleKeys):
     def inspection(self, _: Generator) -> Generator:
         """Return the generator that waits for all replicas, and then reads all keys from each."""
         complete = on_nemesis(limit(repeat(AWAIT_REPLICAS, {"limit_s": COMPLETE_S}), 1))
-        comparisons = [part for each in range(REPLICAS) for part in self._compare(each)]
-        return observed(phases(complete, *comparisons), self.observe)
+        return observed(phases(complete, deferred(self._compare_all)), self.observe)
+
+    def _compare_all(self) -> Generator:
+        return phases(*(part for each in range(self._replicas) for part in self._compare(each)))
 
     def _compare(self, replica: int) -> tuple[Generator, Generator]:
         lead = on_nemesis(limit(repeat(LEAD_FROM, {"replica": replica}), 1))
@@ -191,10 +196,17 @@ def find_differing_replicas(history: History) -> Iterator[Finding]:
             values = f"{one.get(keys[0], 'nothing')} on one replica and {other.get(keys[0], 'nothing')} on another"
             text = f"{len(keys)} keys differ: at timestamp {op.value['ts']}, key {keys[0]} has {values}"
             yield "replicas-differ", [first.index, op.index], text
-    if len(seen) < REPLICAS:
-        raise Undecided(f"only {len(seen)} of {REPLICAS} replicas were read")
-    if (fewest := min(_stores_per_key(seen.values()), default=REPLICAS)) < REPLICAS:
-        raise Undecided(f"some keys were read from only {fewest} of {REPLICAS} stores")
+    replicas = _replicas_to_read(history.nemesis_ops())
+    if len(seen) < replicas:
+        raise Undecided(f"only {len(seen)} of {replicas} replicas were read")
+    if (fewest := min(_stores_per_key(seen.values()), default=replicas)) < replicas:
+        raise Undecided(f"some keys were read from only {fewest} of {replicas} stores")
+
+
+def _replicas_to_read(nemesis_ops: Iterable[Op]) -> int:
+    """Return the number of replicas that PD named while the nemesis waited for them, but at least three."""
+    measured = (op.value.get("evidence", {}).get("measured", {}) for op in nemesis_ops if op.f == AWAIT_REPLICAS)
+    return max([USUAL_REPLICAS, *(each.get("replicas", 0) for each in measured)])
 
 
 def _stores_per_key(comparisons: Iterable[Op]) -> list[int]:

@@ -10,7 +10,7 @@ import numpy as np
 
 from quorumquake.checkers.invariants import Finding, Undecided
 from quorumquake.checkers.run.stats import clients_work
-from quorumquake.harness.core.op import AWAIT_REPLICAS
+from quorumquake.harness.core.op import AWAIT_REPLICAS, SETTLE
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE
 from quorumquake.harness.history.faults import faults_of
@@ -72,7 +72,9 @@ def recovery_times(history: History, *, with_unverified: bool = False) -> Times:
         if op.f == AWAIT_REPLICAS and op.value.get("evidence", {}).get("verified")
     ]
     first = [int(found[0]) - end if len(found) else None for found in (begun, full, complete)]
-    return Times(faults[0].start_ns, int(history.time[-1]) - end, *first)
+    # No client works while the run waits for its regions to settle, so that time shows nothing about the recovery.
+    last = next((op.time for op in history.nemesis_ops() if op.f == SETTLE), int(history.time[-1]))
+    return Times(faults[0].start_ns, last - end, *first)
 
 
 _MISSED: Final = {

@@ -20,6 +20,9 @@ insert                 the key is absent, if the transaction commits       kvrpc
 commit                 nobody else wrote its keys since it began, or       TiDB's manual: Transaction Isolation Levels,
                        since it locked them; later snapshots show it       Pessimistic Transaction Mode
 failed commit          no effect, unless the error says "undetermined"     client-go: ``ErrResultUndetermined``
+undone write           no effect, but its key stays locked                 client-go: ``MemBuffer.Cleanup``
+repeated request       no effect                                           TiKV: ``txn_status_cache.rs``
+every call             returns once the locks in its way have expired      client-go: ``LockResolver.ResolveLocks``
 =====================  ==================================================  ============================================
 """
 
@@ -32,9 +35,23 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorumquake.harness.core.steps import ABSENT, INITIAL, LOCKS, READS, SCANS, WRITES, Step, StepOutcome, Trace
+from quorumquake.harness.core.steps import (
+    ABSENT,
+    INITIAL,
+    LOCKS,
+    OLD,
+    READS,
+    SCANS,
+    UNDONE,
+    WRITES,
+    Step,
+    StepOutcome,
+    Trace,
+)
 
 CHECKER: Final = "fuzz"
+STUCK: Final = "stuck-call"
+CRASH: Final = "server-crash"
 
 Time = tuple[int, int]  # a timestamp, and the rank among the unknown commits that follow it
 
@@ -44,7 +61,7 @@ class Violation(msgspec.Struct, frozen=True):
 
     Attributes:
         rule: the name of the rule, which is also that of an anomaly.
-        steps: the numbers of the steps that show it; the first is the call that broke the rule.
+        steps: the numbers of the steps that show it; the first is the call that broke the rule. A crash has none.
         explanation: in a sentence or two.
         by_library: whether the requests show that client-go gave the wrong answer, and not TiKV.
     """
@@ -59,6 +76,8 @@ class Violation(msgspec.Struct, frozen=True):
 
         A shrunk program keeps a lost answer only if the retry causes the violation.
         """
+        if not self.steps:
+            return self.rule
         outcome = trace.outcomes[self.steps[0] - 1]
         return "wrong-retry" if outcome.repeated and outcome.status == "ok" and not self.by_library else self.rule
 
@@ -112,6 +131,10 @@ class _ModelVersion(NamedTuple):
 
 def judge(trace: Trace) -> Violation | None:
     """Return the first rule that a program has broken; None if it is valid."""
+    for number, _, outcome in trace.rows():
+        if outcome.stuck:
+            why = f"Step {number} stayed open, although all other transactions had ended, their locks had expired,"
+            return Violation(STUCK, (number,), f"{why} and its regions served other writes.")
     txns, reads = _replay(trace)
     if found := next(itertools.chain(_wrong_scans(trace), _stale_snapshots(trace)), None):
         return found
@@ -166,7 +189,7 @@ def _replay(trace: Trace) -> tuple[list[_ProgramTxn], list[_ReturnedValue]]:
         reads += [_ReturnedValue(number, step, outcome, key, value, own.get(key)) for key, value in values.items()]
         for key in outcome.locked:
             txn.since.setdefault(key, outcome.ts)
-        if step.call in WRITES:
+        if step.call in WRITES and step.mode != UNDONE:
             if step.call == "insert" and step.keys not in txn.writes:
                 txn.inserts.add(step.keys)
             txn.writes[step.keys] = ABSENT if step.call == "delete" else str(number)
@@ -253,7 +276,7 @@ def _judge_read(read: _ReturnedValue, versions: Sequence[_ModelVersion]) -> Viol
     if read.own is not None:
         return None if read.value == read.own else read.wrong("internal", "although its transaction wrote otherwise")
     possible = [each for each in versions if not each.txn or (each.txn.commit or outcome).began < outcome.ended]
-    if read.value != ABSENT and all(each.value != read.value for each in possible):
+    if read.value not in (ABSENT, OLD) and all(each.value != read.value for each in possible):
         return read.wrong("uncommitted-read", "which no transaction had committed")
     if step.mode.startswith("read-committed") or (step.mode == "highest" and step.call != "get"):
         return None

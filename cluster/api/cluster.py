@@ -277,6 +277,10 @@ class CombinedFaults:
         """Map ``pd`` and ``region ID`` to the node that leads each; empty if no injector tracks leaders."""
         return ask() if (ask := self.find("leaders")) else {}
 
+    async def replica_count(self) -> int | None:
+        """Return how many replicas each region should have; None if no injector knows."""
+        return await ask() if (ask := self.find("replica_count")) else None
+
     def pd_leader(self) -> str | None:
         """Return the PD member that leads."""
         return ask() if (ask := self.find("pd_leader")) else None

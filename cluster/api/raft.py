@@ -16,12 +16,15 @@ CARRIED_CHANGES: Final = ("split", "prepare-merge", "commit-merge", "rollback-me
 MESSAGE_NAMES: Final = (*MESSAGE_TYPES, *CARRIED_CHANGES)
 ANY_STORE: Final = "*"
 
+USUAL_REPLICAS: Final = 3  # of a region: PD's default
+QUICK_TICK_MS: Final = 200  # Raft's tick in the settings of --deep; an election begins after 10 to 20 ticks
+
 
 class RaftRule(msgspec.Struct, frozen=True):
     """Says which Raft messages the relay loses or holds.
 
     Attributes:
-        id: the id of the fault that the rule belongs to.
+        id: differs from that of all other rules in force; mostly it is the id of the rule's fault.
         action: ``hold`` keeps messages until the rule ends, and ``delay`` for ``delay_ms`` at most.
         links: pairs of a sending and a receiving store. Each end is a name or ``ANY_STORE``. With ``after``, it can
             also be ``sender`` or ``receiver``, which mean the ends of the triggering message.

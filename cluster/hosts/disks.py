@@ -171,9 +171,9 @@ class NodeDisk:
         except OSError as error:
             raise EnvironmentFailure(f"cannot use the disk in {self.files.folder}: {error.strerror}") from None
 
-    async def kill_if_stalled(self) -> None:
-        """Send SIGKILL to a running server whose disk is stalled. It dies at the thaw, without syncing."""
-        if self._stalled and (state := await self._state()).status == "running" and state.pid:
+    async def kill_if_hindered(self) -> None:
+        """Send SIGKILL to a running server whose disk is stalled or slow, so that it begins no further write."""
+        if (self._stalled or self._iops) and (state := await self._state()).status == "running" and state.pid:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(state.pid, signal.SIGKILL)
 

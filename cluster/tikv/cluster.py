@@ -61,7 +61,13 @@ class TikvCluster(HostCluster):
     def facilities(self) -> Facilities:
         """Return the cluster's optional parts: the metrics reader, and the clients' proxy, routes and host names."""
         links = self.client_links
-        return Facilities(meter=self.meter, proxy=links.proxy, routes=links.routes, names=self.access.names)
+        return Facilities(
+            meter=self.meter,
+            proxy=links.proxy,
+            routes=links.routes,
+            names=self.access.names,
+            name_at=self.servers.name_at,
+        )
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Return which faults and abilities are available, from the hosts, from PD and from the client library."""

@@ -12,7 +12,9 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.disk_size import with_reserve
+from quorumquake.cluster.tikv.leases import settings_for_tick
 from quorumquake.cluster.tikv.settings import laid_over
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.toml_file import parse_toml
@@ -29,8 +31,7 @@ CONFIG: Final = f"{FOLDER}/config.toml"
 DATA: Final = f"{FOLDER}/data"
 PROGRAMS: Final[Mapping[str, str]] = {"pd": "/pd-server", "tikv": "/tikv-server"}
 
-REPLICAS: Final = 3
-
+_OPTION_OF_LAYER: Final = {"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"}
 _FIRST_HOST: Final = 2  # after the addresses of the network and of the host
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,30}")
 
@@ -130,9 +131,9 @@ def config_of(options: DockerOptions, role: str, on_top: Sequence[str] = ()) -> 
         UsageError: it is too large, or a layer cannot be laid over it.
     """
     if role == "tikv":
-        layers = [*map(layer_named, options.kv_layers), parse_toml("\n".join(on_top), "the added settings")]
+        layers = [*store_layers(options).values(), parse_toml("\n".join(on_top), "the added settings")]
     else:
-        layers = [{"keyspace": {"pre-alloc": [options.keyspace]}}] if options.keyspace not in ("", "DEFAULT") else []
+        layers = [_pd_layer(options)]
     if not any(layers):
         return _plain_config(options, role)
     import tomlkit  # noqa: PLC0415 (slow, and only needed here)
@@ -149,9 +150,27 @@ def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
     return parse_toml(_plain_config(options, role).decode("utf-8-sig", "replace"), name)
 
 
+def store_layers(options: DockerOptions) -> dict[str, dict[str, Any]]:
+    """Return the TiKV settings that override a store's file, by the option that asks for them. Later ones win."""
+    layers = {_OPTION_OF_LAYER[name]: layer_named(name) for name in options.kv_layers}
+    if options.tick_ms:
+        layers["--tick-ms"] = settings_for_tick(options.tick_ms)
+    return layers
+
+
 def layer_named(name: str) -> dict[str, Any]:
     """Return the TiKV settings in the bundled configuration overlay ``name``, one of ``DockerOptions.kv_layers``."""
     return parse_toml(_own_config(f"tikv-{name}").decode(), name)
+
+
+def _pd_layer(options: DockerOptions) -> dict[str, Any]:
+    """Return the settings that the options lay over PD's file."""
+    layer: dict[str, Any] = {}
+    if options.keyspace not in ("", "DEFAULT"):
+        layer["keyspace"] = {"pre-alloc": [options.keyspace]}
+    if options.replicas:
+        layer["replication"] = {"max-replicas": options.replicas}
+    return layer
 
 
 def _own_config(name: str) -> bytes:
@@ -167,7 +186,7 @@ def _plain_config(options: DockerOptions, role: str) -> bytes:
             raise EnvironmentFailure(f"cannot read {own}: {error.strerror}") from None
     content = _own_config(role)
     if role == "pd":
-        replicas = REPLICAS if options.kv >= REPLICAS else 1
+        replicas = USUAL_REPLICAS if options.kv >= USUAL_REPLICAS else 1
         content += f"\n[replication]\nmax-replicas = {replicas}\n".encode()
     return with_reserve(content) if options.disks else content
 

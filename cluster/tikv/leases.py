@@ -8,7 +8,7 @@ followers' clocks are fast, the old leader then still serves reads when a new on
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Any, Final
 
 from quorumquake.cluster.tikv.settings import Table, value_at
 
@@ -17,6 +17,18 @@ DRIFT_PERCENT: Final = 2  # the most that the fault clock-drift makes a clock fa
 
 _UNITS_MS: Final = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms": 1, "us": 0.001}
 _PART: Final = re.compile(r"(\d+(?:\.\d+)?) *(ms|us|d|h|m|s)")
+
+
+def settings_for_tick(tick_ms: int) -> dict[str, Any]:
+    """Return the settings of a store with this Raft tick: an election after ten ticks, and a lease of 8.6 ticks."""
+    return {
+        "raftstore": {
+            "raft-base-tick-interval": f"{tick_ms}ms",
+            "raft-heartbeat-ticks": 2,
+            "raft-election-timeout-ticks": 10,
+            "raft-store-max-leader-lease": f"{tick_ms * 86 // 10}ms",
+        }
+    }
 
 
 def longest_safe_lease_ms(settings: Table) -> int:

@@ -15,6 +15,7 @@ from typing import Final
 
 import httpx
 
+from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.hosts.host import Order
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, StoreInfo
 from quorumquake.harness.core import reach
@@ -24,7 +25,6 @@ EVERY_S: Final = 15.0  # as Prometheus does it; a server that crashes loses what
 READ_S: Final = 3.0  # for a page
 BEFORE_END_S: Final = 1.0  # the same if a fault waits for it
 PAGE_BYTES: Final = 64 * 2**20  # a page has 2 MB
-_REPLICAS: Final = 3  # if PD does not say
 
 _LINE: Final = re.compile(
     rb"\n(process_start_time_seconds|tikv_(?:"
@@ -114,7 +114,7 @@ class StoreMeter:
         self._client: httpx.AsyncClient | None = None
         self._stores: dict[str, _MeteredStore] = {}
         self._knows_stores = False
-        self._replicas = _REPLICAS
+        self._replicas = USUAL_REPLICAS  # until PD has answered
         self._last_readings: set[asyncio.Task[None]] = set()
 
     async def begin(self) -> None:

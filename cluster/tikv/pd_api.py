@@ -108,6 +108,17 @@ def encode_key(key: bytes) -> bytes:
     return b"".join(groups)
 
 
+def decode_key(encoded: bytes) -> bytes:
+    """Return the key that ``encode_key`` has encoded. Bytes after its last group, such as a timestamp, are dropped."""
+    key = b""
+    for at in range(0, len(encoded) - _GROUP, _GROUP + 1):
+        padding = 0xFF - encoded[at + _GROUP]
+        key += encoded[at : at + max(_GROUP - padding, 0)]
+        if padding:
+            break
+    return key
+
+
 async def until(ask: Callable[[], Awaitable[T]], holds: Callable[[T], bool], limit_s: float) -> T | None:
     """Ask PD repeatedly until ``holds`` accepts its answer; return the last answer.
 
@@ -157,6 +168,13 @@ class PdApi:
         if self._key_prefix is None:
             raise PdError(f"the id of the keyspace {self.access.keyspace} is not known yet")
         return key if self.access.raw and not self._key_prefix else encode_key(self._key_prefix + key)
+
+    def key_in(self, region: PdRegion, suffix: bytes) -> bytes | None:
+        """Return the first client's key of a region plus ``suffix``; None if that key is not in the region."""
+        start = max(region.start, self.encode(b""))
+        if self._key_prefix or not self.access.raw:
+            start = decode_key(start).removeprefix(self._key_prefix or b"")
+        return start + suffix if region.contains(self.encode(start + suffix)) else None
 
     # Questions.
 

@@ -160,6 +160,13 @@ class PdFaults:
         left = await until(led_by_others, lambda others: not others, LEAD_S)
         return Evidence(left == 0, {"led_by_others": left})
 
+    async def replica_count(self) -> int | None:
+        """Return how many replicas PD wants each region to have; None if PD does not answer."""
+        try:
+            return await self._api.replicas()
+        except PdError:
+            return None
+
     async def incomplete_regions(self) -> int:
         """Count the regions that lack replicas, or have one on a store that is not up; -1 if PD does not answer."""
         try:

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.cluster.tikv import leases
-from quorumquake.cluster.tikv.layout import config_of, layer_named, plain_settings
+from quorumquake.cluster.tikv.layout import config_of, plain_settings, store_layers
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.varied_settings import draw_settings, refuses_titan, too_new_for
 from quorumquake.harness.config.options import DockerOptions
@@ -25,7 +25,6 @@ ONE_REPLICA: Final = (
     "max-replicas is 1, so each fault of a store takes its regions away: the run tests no replication, and may show "
     "too little"
 )
-_OPTION_OF_LAYER: Final = {"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"}
 _SMALLEST_INGESTED: Final = "server.snap-min-ingest-size"  # 2 MB by default, which is more than our regions have
 
 # TiKV refuses to start unless it may open the files of both databases, and some more. Titan doubles the first number.
@@ -96,7 +95,7 @@ class StoreSetup:
     @functools.cached_property
     def _chosen(self) -> Table:
         """The TiKV settings of the user's file or else ours, with the overrides of options such as ``--deep``."""
-        layers = map(layer_named, self._options.kv_layers)
+        layers = store_layers(self._options).values()
         return functools.reduce(laid_over, layers, plain_settings(self._options, "tikv"))
 
     def config(self, role: str) -> bytes:
@@ -140,11 +139,12 @@ class StoreSetup:
     def overridden(self) -> dict[str, list[str]]:
         """Return for each option the user's keys that it changes, with both values."""
         found: dict[str, list[str]] = {}
-        for layer in self._options.kv_layers:
-            for key, value in each_setting(layer_named(layer)):
-                if (own := value_at(self._given, key, value)) != value:
+        for option, layer in store_layers(self._options).items():
+            for key, value in each_setting(layer):
+                is_in_force = value_at(self._chosen, key) == value  # a later option may override it again
+                if is_in_force and (own := value_at(self._given, key, value)) != value:
                     change = f"{key} = {toml_value(value)} instead of {toml_value(own)}"
-                    found.setdefault(_OPTION_OF_LAYER[layer], []).append(change)
+                    found.setdefault(option, []).append(change)
         return found
 
     def notes(self) -> list[str]:
@@ -158,7 +158,7 @@ class StoreSetup:
             notes.append(f"not varied, because of a known panic in TiKV {self.version}: {', '.join(unsafe)}")
         with contextlib.suppress(UsageError):  # PD says what is wrong with its file
             replicas = value_at(plain_settings(self._options, "pd"), "replication.max-replicas")
-            if replicas == 1 and self._needs.store_faults:
+            if (self._options.replicas or replicas) == 1 and self._needs.store_faults:
                 notes.append(f"warning: {ONE_REPLICA}")
         return notes
 

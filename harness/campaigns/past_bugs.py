@@ -9,11 +9,14 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.harness.campaigns.batch import publish, run_all
+from quorumquake.harness.campaigns.past_bug_conditions import CONDITIONS
+from quorumquake.harness.campaigns.past_programs import run_programs
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, require_names
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import plan_run
@@ -32,33 +35,44 @@ def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path |
     Raises:
         UsageError: a name or an option is wrong.
     """
-    files = {file.stem: file for file in sorted(SCENARIOS.glob("*.toml"))}
+    files = {file.stem: file for file in sorted([*SCENARIOS.glob("*.toml"), *SCENARIOS.glob("*.json")])}
     require_names("past bug", names, files)
     options = {name: value for name, value in typed.items() if name != "format"}
-    specs = {name: read_scenario(files[name], options).spec for name in names or files}
+    programs = {name: files[name] for name in names or files if files[name].suffix == ".json"}
+    specs = {name: read_scenario(files[name], options).spec for name in names or files if name not in programs}
     outcomes: dict[str, RunOutcome] = {}
     with LiveRuns(len(specs)) as live, processes(simulated=False) as executor:
 
         def on_end(name: str, outcome: RunOutcome) -> None:
-            outcomes[name] = _unknown_without_sequence(outcome, specs[name])
+            outcomes[name] = _unknown_without_sequence(name, outcome, specs[name])
             live.end(name, outcomes[name])
 
         run_all(specs, executor, on_end)
-    return publish({name: outcomes[name] for name in specs}, typed.get("format"), junit_file)
+    outcomes = run_programs(programs, options, outcomes)
+    return publish({name: outcomes[name] for name in names or files}, typed.get("format"), junit_file)
 
 
-def _unknown_without_sequence(outcome: RunOutcome, spec: RunSpec) -> RunOutcome:
+def _unknown_without_sequence(name: str, outcome: RunOutcome, spec: RunSpec) -> RunOutcome:
     """Return the outcome, but as unknown if it is valid although the faults did not happen as planned."""
     if outcome.code != ExitCode.VALID:
         return outcome
-    if reason := why_incomplete(plan_run(spec).schedule.faults, faults_of(History.load(Path(outcome.folder)))):
+    history = History.load(Path(outcome.folder))
+    writes = [op.time for op in history.ops(OK_CODE) if op.f in ("write", "cas")]
+    if reason := why_incomplete(plan_run(spec).schedule.faults, faults_of(history), name, writes):
         headline = "Unknown: the sequence did not take place"
         return msgspec.structs.replace(outcome, code=ExitCode.UNKNOWN, headline=headline, summary=reason)
     return outcome
 
 
-def why_incomplete(planned: Sequence[PlannedFault], injected: Sequence[InjectedFault]) -> str:
-    """Return a sentence on the first planned fault that was not verified at its time; empty if all were."""
+def why_incomplete(
+    planned: Sequence[PlannedFault], injected: Sequence[InjectedFault], name: str = "", writes: Sequence[int] = ()
+) -> str:
+    """Return a sentence on what a run lacks of the scenario ``name``; empty if it lacks nothing.
+
+    Each planned fault must be verified at its time, and the scenario's entry in ``CONDITIONS`` must hold.
+    ``writes`` has the times of the successful writes of registers, in ns.
+    """
+    steps: list[InjectedFault] = []
     unused = [fault for fault in injected if fault.verified]
     for step in planned:
         equal = (fault for fault in unused if fault.kind == step.kind and fault.plan == step.plan)
@@ -66,4 +80,5 @@ def why_incomplete(planned: Sequence[PlannedFault], injected: Sequence[InjectedF
         if found is None:
             return f"The fault {step.kind} at {step.start / SECOND:g} s came late, or was not verified."
         unused.remove(found)
-    return ""
+        steps.append(found)
+    return CONDITIONS[name](steps, writes) if name in CONDITIONS else ""

@@ -179,6 +179,8 @@ def _docker_options(chosen: Mapping[str, Any], version_in_file: Any) -> DockerOp
         api_v1=version == 1 and version_in_file == 2,
         keyspace=chosen.get("keyspace", "") if has_keyspaces else "",
     )
+    if options.replicas and options.replicas > options.kv:
+        raise UsageError(f"--replicas {options.replicas} needs as many stores: add --kv {options.replicas}")
     nodes = options.pd + options.kv
     if ipaddress.IPv4Network(options.subnet).num_addresses < nodes + RESERVED_ADDRESSES:
         raise UsageError(f"subnet {options.subnet} is too small for {nodes} nodes")

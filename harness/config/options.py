@@ -64,6 +64,15 @@ class DockerOptions:
 
     pd: int = docker_option(3, whole_number(1, 9), "PD members of a cluster in Docker.")
     kv: int = docker_option(3, whole_number(1, 50), "TiKV stores of a cluster in Docker.")
+    replicas: int | None = docker_option(
+        None, whole_number(1, 9), "Replicas of each region. [default: as in --pd-config, else 3]", off=None
+    )
+    tick_ms: int | None = docker_option(
+        None,
+        whole_number(200, 1000),
+        "Raft's tick in milliseconds; elections, leases and faults scale with it. [default: as in the settings]",
+        off=None,
+    )
     pd_image: str = docker_option("pingcap/pd", text("IMAGE"), "Image of PD, without a tag.")
     kv_image: str = docker_option("pingcap/tikv", text("IMAGE"), "Image of TiKV, without a tag.")
     version: str = docker_option("v8.5.4", text("TAG"), "Release in Docker: the tag of the images of PD and TiKV.")

@@ -49,7 +49,8 @@ LEAD_FROM: Final = "lead-from"
 AWAIT_REPLICAS: Final = "await-replicas"
 COLLECT: Final = "collect-garbage"  # a round during a deep run; see ``harness.features.deep.safe_point``
 COLD_KEYS: Final = "cold-keys"  # a step during a deep run; see ``harness.features.deep.cold_keys``
-REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLD_KEYS, COLLECT)
+SETTLE: Final = "settle"  # the wait for regions and locks at the end; see ``harness.features.settling``
+REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLD_KEYS, COLLECT, SETTLE)
 
 
 class Op(msgspec.Struct, omit_defaults=True):

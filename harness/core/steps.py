@@ -10,6 +10,7 @@ import msgspec
 KEYS: Final = "abcd"  # a and b lie in one region, c and d in the next
 ABSENT: Final = ""
 INITIAL: Final = {"a": "0", "b": ABSENT, "c": "0", "d": ABSENT}
+OLD: Final = "old"  # the value of the versions that ``old-versions`` puts below the initial one
 MOST_TXNS: Final = 4
 
 SCANS: Final = ("scan", "reverse-scan", "open-scan", "open-reverse-scan")
@@ -18,32 +19,39 @@ WRITES: Final = ("put", "insert", "delete")
 LOCKS: Final = ("lock", "shared-lock", "fair-lock", "lock-if-exists")
 ENDS: Final = ("commit", "rollback")
 AIMED_FAULTS: Final = ("abandon", "lose", "hold")
-FAULTS: Final = (*AIMED_FAULTS, "release", "short-lifetime")
+FAULTS: Final = (*AIMED_FAULTS, "release", "short-lifetime", "repeat")
 ORDERS: Final = ("split", "merge", "change-leader")
+HISTORIES: Final = ("old-versions", "old-locks", "old-rollbacks")  # they come first, and keep the initial values
 
+UNDONE: Final = "undone"  # the mode of a write or a fair lock whose statement is rolled back
 SOURCES: Final = ("", "follower", "earlier", "stale", "highest", "read-committed", "read-committed-follower")
 COMMITS: Final = ("", "async", "one-phase", "pipelined")
 REQUESTS: Final = ("decision", "prewrite", "lock", "read")  # a decision is a commit or a rollback
+REPEATABLE: Final = ("lock", "prewrite", "decision")  # in the order in which a transaction sends them
 
 _MODES: Final = {
     **dict.fromkeys(READS, SOURCES),
-    **dict.fromkeys((*WRITES, *ENDS, *FAULTS, *ORDERS), ("",)),
+    **dict.fromkeys((*ENDS, *FAULTS, *ORDERS, *HISTORIES), ("",)),
+    **dict.fromkeys(WRITES, ("", UNDONE)),
     **dict.fromkeys(LOCKS, ("", "values")),
     **dict.fromkeys(AIMED_FAULTS, REQUESTS),
     "lock-if-exists": ("values",),
+    "fair-lock": ("", "values", UNDONE),
+    "repeat": REPEATABLE,
     "commit": COMMITS,
 }
-_ONE_KEY: Final = ("get", *WRITES, "lock-if-exists", "split", "change-leader")
+_ONE_KEY: Final = ("get", *WRITES, "lock-if-exists", "split", "change-leader", *HISTORIES)
 
 
 class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A call of client-go, a fault of the requests of a transaction, or an order to the servers.
+    """A call of client-go, a fault of the requests of a transaction, an order to the servers, or a key's history.
 
     Attributes:
-        txn: the number of the transaction, from 1; 0 for an order, and for a read outside of transactions.
+        txn: the number of the transaction, from 1; 0 for an order, a history, and a read outside of transactions.
         call: what it does. A write writes the number of its step, from 1.
         keys: the names of its keys, in order. A fault with a key waits for a request that has it.
-        mode: one of ``SOURCES`` for a read, ``COMMITS`` for a commit, ``REQUESTS`` for a fault; ``values`` for a lock.
+        mode: one of ``SOURCES`` for a read, ``COMMITS`` for a commit, ``REQUESTS`` for a fault; ``values`` for a lock;
+            ``undone`` for a write or a fair lock.
     """
 
     txn: int = msgspec.field(name="who")  # the names in JSON are released
@@ -60,25 +68,25 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
 
     def is_well_formed(self) -> bool:
         """Whether the step's keys, mode and transaction number are valid for its call."""
-        if self.call in _ONE_KEY:
+        if self.call in _ONE_KEY or self.mode == UNDONE:  # client-go cannot cancel a lock of several keys
             has_keys = len(self.keys) == 1
         elif self.call in SCANS:
             has_keys = bool(self.keys) and (KEYS.endswith(self.keys) if "open" in self.call else self.keys in KEYS)
-        elif self.call in AIMED_FAULTS:
+        elif self.call in (*AIMED_FAULTS, "repeat"):
             has_keys = len(self.keys) <= 1
         else:
             has_keys = bool(self.keys) == (self.call in (*READS, *LOCKS))
-        in_txn = self.call not in ORDERS and (self.call not in READS or self.mode in ("", "follower"))
+        in_txn = self.call not in (*ORDERS, *HISTORIES) and (self.call not in READS or self.mode in ("", "follower"))
         return (
             has_keys
             and self.keys == "".join(key for key in KEYS if key in self.keys)
             and self.mode in _MODES.get(self.call, ())
-            and (0 < self.txn <= MOST_TXNS and in_txn if self.txn else self.call in (*READS, *ORDERS))
+            and (0 < self.txn <= MOST_TXNS and in_txn if self.txn else self.call in (*READS, *ORDERS, *HISTORIES))
         )
 
 
 CLOSING: Final = Step(0, "batch-get", KEYS)  # follows each program, when its transactions have ended
-KINDS: Final = frozenset({*_MODES, *SOURCES, *COMMITS, "values"} - {""})
+KINDS: Final = frozenset({*_MODES, *SOURCES, *COMMITS, "values", UNDONE} - {""})
 
 
 class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -100,7 +108,11 @@ class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         kept: list[Step] = []
         ended: set[int] = set()
         for step in steps:
-            if step.txn in self.pessimistic:
+            if step.call in HISTORIES:
+                is_allowed = all(earlier.call in HISTORIES for earlier in kept)
+            elif step.call == "repeat":
+                is_allowed = step.txn in ended
+            elif step.txn in self.pessimistic:
                 is_allowed = step.mode != "pipelined"
             elif step.txn in pipelined:
                 is_allowed = step.call not in (*LOCKS, *SCANS)
@@ -128,6 +140,7 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
         repeated: whether client-go sent a request again because its answer was lost.
         unasked: the keys of a scan whose regions client-go never asked.
         committed: whether the requests of a failed commit may have committed it, as the witness saw them.
+        stuck: whether the call stayed open with nothing to wait for. The program ended there.
     """
 
     status: Literal["ok", "fail", "info"]
@@ -141,6 +154,7 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
     repeated: bool = False
     unasked: str = ""
     committed: bool = False
+    stuck: bool = False
 
 
 class Trace(msgspec.Struct, frozen=True):

@@ -20,6 +20,7 @@ from quorumquake.harness.features.pruning import Pruning
 from quorumquake.harness.features.reach import ReachWatch
 from quorumquake.harness.features.resources import ResourceWatch, WindDown
 from quorumquake.harness.features.safe_ts import SafeTsReads
+from quorumquake.harness.features.settling.feature import Settling
 from quorumquake.harness.features.store_limits import StoreLimits
 from quorumquake.harness.features.upgrade.feature import Upgrade
 
@@ -32,6 +33,7 @@ FEATURES: list[type[Feature]] = [
     Epochs,
     Deep,
     ColdKeys,
+    Settling,  # after the features that add to the final phase, so that no transaction is open
     FailFast,
     GiveUp,  # it must see the end of all that belongs to the main phase
     Pruning,

@@ -11,6 +11,7 @@ from quorumquake.cluster.facilities import UserHosts
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Settings
@@ -19,7 +20,17 @@ from quorumquake.harness.run.clusters import (
 )
 from quorumquake.nemesis.blast_radius import narrow, require_allowed
 from quorumquake.nemesis.clock_faults import StaleLease
-from quorumquake.nemesis.registry import ALL, FAULTS, NEMESES, Selection, expand, names_of, select, why_unavailable
+from quorumquake.nemesis.registry import (
+    ALL,
+    FAULTS,
+    NEMESES,
+    RAFT,
+    Selection,
+    expand,
+    names_of,
+    select,
+    why_unavailable,
+)
 from quorumquake.nemesis.schedule import (
     ELECTION_NS,
     QUICK_ELECTION_NS,
@@ -29,6 +40,7 @@ from quorumquake.nemesis.schedule import (
     draw_schedule,
     short_run_calm_ns,
     shortest_limit_ns,
+    thinned,
     tightened,
 )
 from quorumquake.nemesis.situation import Topology
@@ -97,6 +109,16 @@ def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Setti
     return choice._replace(injected=kept, left_out=left_out, expendable=choice.expendable if left_out else ())
 
 
+def topology_of(options: RunOptions, cluster: Cluster, workload: Workload, selection: Selection) -> Topology:
+    """Return what the schedule must know of a run's cluster and keys."""
+    topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
+    if (servers := options.docker) is None:
+        return topology
+    return msgspec.structs.replace(
+        topology, replicas=servers.replicas or topology.replicas, tick_ms=servers.tick_ms or topology.tick_ms
+    )
+
+
 def make_schedule(
     options: RunOptions, choice: FaultChoice, selection: Selection, topology: Topology, settings: Settings
 ) -> Schedule:
@@ -115,6 +137,8 @@ def make_schedule(
             elections=settings.elections,
             calm_end_ns=short_run_calm_ns(options.time_limit_ns) if choice.left_out else 0,
         )
+        if RAFT in choice.added:
+            schedule = thinned(schedule, streams("thinned"))
         schedule = tightened(schedule) if choice.left_out else schedule
         return schedule.with_parameters(StaleLease.kind, back_ms=round(options.lease_step_s * 1000))
     for fault in options.faults:

@@ -4,17 +4,21 @@ import asyncio
 import contextlib
 import re
 
+import msgspec
 import pytest
 
 from quorumquake.cluster.api import BEGINS_THERE, Evidence
 from quorumquake.cluster.api.raft import MESSAGE_NAMES, RaftSighting, RaftTally, RegionMembers
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import NO_EFFECT
+from quorumquake.harness.history.run_folder import Journal, open_entries
 from quorumquake.harness.system.go_program import CLIENT
 from quorumquake.nemesis import churn, raft_triggers
 from quorumquake.nemesis.effects import label, reconcile
 from quorumquake.nemesis.registry import FAULTS, NEMESES
+from quorumquake.nemesis.schedule import draw_schedule
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
 
 TOPOLOGY = Topology(("pd1",), ("kv1", "kv2", "kv3", "kv4"), keys=1)
@@ -29,22 +33,22 @@ class Stage:
         self.strikes = strikes
         self.steps = []
         self.rules = set()
-        self.situation = Situation(self, TOPOLOGY, [b"k"], under=self.under)
+        self.situation = Situation(self, TOPOLOGY, [b"k"], under=self.under, restart=self.restart)
 
     def members_of(self, _key):
         return RegionMembers(7, "kv2", ["kv1", "kv3"])
 
     async def add_raft_rule(self, rule):
         self.rules.add(rule)
-        self.steps.append("watch")
+        self.steps.append("watch" if rule.after else rule.action)
 
-    async def raft_tally(self, _rule):
-        return self.tally if "merge" in self.steps else RaftTally()
+    async def raft_tally(self, rule):
+        return self.tally if "merge" in self.steps or rule.after in ("pre-vote", "heartbeat-response") else RaftTally()
 
     async def remove_raft_rule(self, rule):
         if rule in self.rules:
             self.rules.remove(rule)
-            self.steps.append("release")
+            self.steps.append("release" if rule.after else f"end {rule.action}")
         return await self.raft_tally(rule)
 
     async def split_region(self, _key):
@@ -59,6 +63,18 @@ class Stage:
         self.steps += map(label, effects)
         yield Evidence(self.strikes)
         self.steps.append("undo")
+
+    async def restart(self, node):
+        self.steps.append(f"restart {node}")
+        self.rules_at_restart = set(self.rules)
+        return Evidence(verified=True)
+
+    async def hand_over(self, _key, store):
+        self.steps.append(f"lead {store}")
+        return Evidence(verified=True)
+
+    async def look(self):
+        pass
 
     def perform(self, kind, **given):
         return asyncio.run(FAULTS[kind].perform(plan_of(kind, **given), self.situation))
@@ -85,11 +101,80 @@ def test_a_part_of_the_sequence_does_not_count(stage):
 
 
 def test_without_the_message_no_store_is_struck_and_no_rule_stays(monkeypatch):
-    monkeypatch.setattr(raft_triggers, "WATCH_S", 0)
+    monkeypatch.setattr(raft_triggers.Triggered, "watch_s", 0)
     stage = Stage()
     with pytest.raises(NotApplicable, match="no store sent a read-index"):
         stage.perform("raft-kill", when="read-index")
     assert stage.steps == ["watch", "release"]
+
+
+def test_late_messages_reach_a_new_leader_before_the_answers_that_renew_its_lease():
+    stage = Stage(RaftTally(held={"heartbeat-response": 1}, trigger=RaftSighting(7, "kv3", "kv2")))
+    assert stage.perform("raft-hand-over", when="heartbeat-response", deaf_ms=1)[1].verified
+    assert stage.steps == ["watch", "lead kv3", "hold", "release", "end hold"]
+
+
+def test_the_other_follower_restarts_without_its_leader_and_is_then_asked_to_vote():
+    stage = Stage(RaftTally(held={"pre-vote": 1}, trigger=RaftSighting(7, "kv1", "kv2")))
+    assert stage.perform("raft-restart", for_ms=0)[1].verified
+    assert stage.steps[4:6] == ["restart kv3", "release"]
+    cut = {link for rule in stage.rules_at_restart if not rule.messages for link in rule.links}
+    assert cut == {("kv2", "kv1"), ("kv1", "kv2"), ("kv2", "kv3"), ("kv3", "kv2")}
+    assert not stage.rules
+
+
+def test_the_election_of_another_fault_restarts_no_store():
+    stage = Stage()
+    with pytest.raises(NotApplicable, match="another fault"):
+        stage.perform("raft-restart")
+    assert not stage.rules
+
+
+def test_the_disk_stalls_before_the_change_is_ordered():
+    stage = Stage()
+    stage.perform("raft-power-loss", stall_ms=1)
+    assert stage.steps[:4] == ["stalled kv2", "watch", "merge", "dead kv2"]
+
+
+def test_a_stall_lasts_until_the_power_fails_and_ends_before_the_store_starts(docker_like, tmp_path):
+    stage = Stage()
+    for name in ("members_of", "add_raft_rule", "raft_tally", "remove_raft_rule", "split_region", "merge_region"):
+        setattr(docker_like.faults, name, getattr(stage, name))
+    path = tmp_path / "faults.journal"
+    seen = []
+
+    def look():
+        (entry,) = open_entries(path)
+        seen.append((len(entry.undo["effects"]), sorted(docker_like.faults.disks)))
+
+    docker_like.servers["kv2"].on_kill = docker_like.servers["kv2"].on_start = look
+    with contextlib.closing(Journal(path)) as journal:
+        plan = plan_of("raft-power-loss", stall_ms=100)
+        assert not docker_like.run(docker_like.nemesis(journal).do("raft-power-loss", plan)).error
+    assert seen == [(2, ["the disk of kv2 is stalled"]), (2, [])]
+    assert docker_like.abnormal() == open_entries(path) == []
+
+
+def drawn(limit_s, **of_cluster):
+    topology = msgspec.structs.replace(TOPOLOGY, **of_cluster)
+    return draw_schedule(
+        NEMESES["raft"].kinds, topology, Streams(1), interval_ns=SECOND, limit_ns=limit_s * SECOND
+    ).faults
+
+
+def test_a_longer_tick_stretches_the_schedule():
+    expected = [(fault.kind, 2 * fault.start, 2 * fault.duration) for fault in drawn(90)]
+    assert [(fault.kind, fault.start, fault.duration) for fault in drawn(180, tick_ms=400)] == expected
+
+
+@pytest.mark.parametrize(("tick_ms", "replicas", "is_drawn"), [(200, 3, False), (1000, 3, True), (1000, 5, False)])
+def test_a_restart_is_drawn_only_where_it_can_elect_a_leader_inside_a_lease(tick_ms, replicas, is_drawn):
+    assert any(fault.kind == "raft-restart" for fault in drawn(90, tick_ms=tick_ms, replicas=replicas)) == is_drawn
+
+
+def test_no_move_is_awaited_without_a_spare_store():
+    assert "snapshot" in {fault.plan.get("when") for fault in drawn(900)}
+    assert "snapshot" not in {fault.plan.get("when") for fault in drawn(900, replicas=4)}
 
 
 def test_roles_become_stores_and_a_rule_without_a_message_does_not_count():
@@ -116,6 +201,7 @@ def test_drawn_plans_are_valid_in_scenarios_and_never_make_a_transfer_late(fault
         ("raft-messages", {"links": ["sender>kv1"]}, "sender"),
         ("raft-messages", {"messages": ["MsgAppend"]}, "MsgAppend"),
         ("raft-messages", {"action": "delay"}, "need each other"),
+        ("raft-hand-over", {"when": "split"}, "when must be"),
         ("raft-kill", {"links": ["pd1>kv1"]}, "pd1"),
     ],
 )

@@ -19,7 +19,7 @@ from quorumquake.nemesis.schedule_builder import REPEAT_AFTER_NS, REST_NS
 from quorumquake.nemesis.situation import Topology
 from tests.nemesis.any_cluster import ZONES
 
-TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 8, (2, 4, 6), zones=ZONES)
+TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 8, (2, 4, 6), zones=ZONES, tick_ms=1000)
 
 seeds = st.integers(0, 2**32)
 kind_sets = st.lists(st.sampled_from(list(FAULTS)), min_size=1, unique=True)

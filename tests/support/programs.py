@@ -7,6 +7,7 @@ from quorumquake.harness.core.steps import (
     READS,
     REQUESTS,
     SCANS,
+    UNDONE,
     WRITES,
     Program,
     Step,
@@ -42,7 +43,7 @@ def carry_out(program, wrong_value=lambda *_: False):
             said = {"ts": start, "values": tuple(pairs[:: -1 if "reverse" in step.call else 1])}
         elif step.call == "insert" and (seen | writes)[step.keys]:
             status = "fail"
-        elif step.call in WRITES:
+        elif step.call in WRITES and step.mode != UNDONE:
             writes[step.keys] = "" if step.call == "delete" else str(now)
         elif step.call == "commit":
             others = [other for who, (_, other) in txns.items() if who != step.txn and other.get("ts", 0) > start]

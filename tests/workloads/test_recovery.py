@@ -7,7 +7,7 @@ import pytest
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.run.recovery import find_slow_recovery, recovery_times
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.op import AWAIT_REPLICAS, Op
+from quorumquake.harness.core.op import AWAIT_REPLICAS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.recovery import Recovery, RecoveryInTime
@@ -52,3 +52,11 @@ def test_an_unverified_fault_may_have_caused_the_outage(excuses, valid):
     ops = [Op(index, round(at * SECOND), *rest) for index, (at, *rest) in enumerate(entries)]
     verdict = RecoveryInTime(5).check(History.from_ops(ops), CheckContext(unverified_faults_excuse=excuses))
     assert verdict.valid is valid, verdict
+
+
+def test_the_wait_for_regions_to_settle_is_no_time_without_recovery(judged):
+    _, history = judged(**SHORT, seed=3)
+    end = int(history.time[-1])
+    wait = [Op(0, at, "nemesis", "info", SETTLE, {}) for at in (end, end + 90 * SECOND)]
+    longer = History.from_ops([*history.ops(), *wait], Recovery({"keys": 1}, "run").encoder())
+    assert recovery_times(longer) == recovery_times(history)

@@ -12,7 +12,7 @@ from quorumquake.cluster.sim.mvcc import WRITE
 from quorumquake.cluster.sim.region_machine import RegionMachine, WriteEntry
 from quorumquake.harness.core.generator_simulation import perfect, simulate
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.op import FAIL, INVOKE, LEAD_FROM, OK, Op
+from quorumquake.harness.core.op import AWAIT_REPLICAS, FAIL, INFO, INVOKE, LEAD_FROM, NEMESIS, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE, PlainEncoder
 from quorumquake.harness.history.history import History
@@ -145,3 +145,17 @@ def test_only_comparisons_at_one_timestamp_are_compared():
         if replica == 0:
             writer.end(9, {"replica": 0, "ts": 6, "data": [[0, 4]], "stores": {"kv0": [0]}})
     assert decide(writer) == (True, "")
+
+
+def test_all_five_replicas_are_read_and_required_if_pd_wants_five():
+    five = {"evidence": {"verified": True, "measured": {"replicas": 5}}}
+    inspection = make("client-go").inspection(None)
+    inspection.update(waited := Op(0, 0, NEMESIS, INFO, AWAIT_REPLICAS, five))
+    ops = simulate(inspection, complete=perfect, nemesis=True)
+    assert {op.value["replica"] for op in ops if op.f == "compare"} == set(range(5))
+
+    writer = Writer()
+    writer.ops.append(waited)
+    for replica in range(4):
+        writer.do(0, "compare", None, {"replica": replica, "ts": 7, "data": [], "stores": {f"kv{replica}": [0]}})
+    assert decide(writer) == ("unknown", "only 4 of 5 replicas were read")

@@ -22,6 +22,8 @@ from quorumquake.workloads.parts.bank_record import (
     initial_record,
 )
 from quorumquake.workloads.parts.client import Refused, TxnClient
+from quorumquake.workloads.parts.hot_account import HOT, leave_records
+from quorumquake.workloads.parts.modes import PLAIN
 from quorumquake.workloads.parts.setup import write_initial
 
 # An old snapshot is read at the oldest of this many timestamps: seconds ago at usual rates.
@@ -69,6 +71,9 @@ class BankClient(TxnClient):
     # Transfers.
 
     async def _transfer(self, value: dict[str, Any]) -> None:
+        if plan := value.get(HOT):
+            commit = self.modes.get("commit", PLAIN["commit"])
+            await leave_records(self.store, self._layout.keys[plan["account"]], plan, value["mode"], commit)
         try:
             _, value["commit_ts"] = await self.transact(lambda txn: self._move(txn, value), value["mode"])
         except CorruptRecord as corrupt:

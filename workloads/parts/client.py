@@ -356,7 +356,7 @@ class TxnClient:
         try:
             return await noted(txn)
         finally:
-            await _roll_back(txn)
+            await roll_back(txn)
 
     async def _read_stale(self, body: Callable[[api.Snapshot], Awaitable[T]]) -> T:
         """Run ``body`` on a snapshot as old as the staleness, or at a replica's safe timestamp if the run wants it."""
@@ -417,7 +417,7 @@ class TxnClient:
         finally:
             self._note(start_ts=txn.start_ts, for_update_ts=txn.for_update_ts, read_sources=txn.read_sources)
             if is_open:
-                await _roll_back(txn)
+                await roll_back(txn)
 
     def _work(self, body: Callable[[api.Txn], Awaitable[T]], txn: api.Txn) -> Awaitable[T]:
         """Run ``body`` in ``txn``. If the store may wait for a connection, also note when the transaction was open."""
@@ -435,7 +435,7 @@ class TxnClient:
         self.notes |= {name: fact for name, fact in facts.items() if fact not in (None, (), [])}
 
 
-async def _roll_back(txn: api.Txn) -> None:
+async def roll_back(txn: api.Txn) -> None:
     """Release the locks. If that fails they expire; the outcome of the operation stays the same."""
     with contextlib.suppress(StoreError, TimeoutError):
         async with asyncio.timeout(ROLLBACK_S):

@@ -118,7 +118,7 @@ class DockerHost:
         Without root, a frozen server runs for a moment before it is killed.
         """
         if self.disk and order == "kill":
-            await self.disk.kill_if_stalled()
+            await self.disk.kill_if_hindered()
         async with self.disk.unhindered() if self.disk else contextlib.nullcontext():
             if self.disk and order == "start":
                 await self.disk.call(self.disk.files.repair)

@@ -18,7 +18,7 @@ SINCE: Final = {
     "pipelined": (8, 1, 0),
     "shared-lock": (8, 5, 6),
 }
-_ONLY_OURS: Final = (*ORDERS, "open-scan", "open-reverse-scan")
+_ONLY_OURS: Final = (*ORDERS, "repeat", "open-scan", "open-reverse-scan")
 
 
 def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[str] = ()) -> dict[str, str]:

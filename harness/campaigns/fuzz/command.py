@@ -25,7 +25,9 @@ from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.fuzz.calls import SINCE, left_out
+from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials, shrink_crash
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
+from quorumquake.harness.campaigns.fuzz.watched import WatchedCluster, describe_exit
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.command_options import FUZZ, FuzzOptions
@@ -36,6 +38,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageE
 from quorumquake.harness.core.steps import KINDS, Program, Trace
 from quorumquake.harness.core.text import count, length
 from quorumquake.harness.history.run_folder import RunFolder, write_whole
+from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.console import as_json, say, show
@@ -43,8 +46,13 @@ from quorumquake.reports.fuzz import FuzzFinding, FuzzResult, fuzz_text, outcome
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.many_runs import annotate_github, junit
 
+TRACES: Final = "programs.jsonl"
 _MOST_STEPS: Final = 200  # more than are ever drawn
 _OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values"}
+
+
+class MissingCallError(UsageError):
+    """A program has a kind of step that this cluster must not get."""
 
 
 def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
@@ -54,6 +62,18 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
         file: the ``program.json`` of a finding to repeat; None starts a search.
         typed: the options from the command line, by name.
         junit_file: where to write the result as JUnit XML, if anywhere.
+    """
+    result = run_fuzz(file, typed)
+    outcomes = outcomes_of(result)
+    if junit_file is not None:
+        write_whole(junit_file, junit(outcomes))
+    annotate_github(outcomes)
+    show(as_json(result) if typed.get("format") == "json" else fuzz_text(result).rstrip("\n"))
+    return ExitCode(result.exit_code)
+
+
+def run_fuzz(file: Path | None, typed: Mapping[str, Any]) -> FuzzResult:
+    """Repeat the program in ``file``, or search if it is None, with the ``typed`` options; write the result's folder.
 
     Raises:
         UsageError: the cluster is no real TiKV, or the file is no finding, or has a call that the cluster lacks.
@@ -75,13 +95,7 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
     say(f"repeating {file}" if file else f"fuzzing for {length(spec.time_limit_ns)}, seed {spec.seed}")
     announce_notes([session.cluster])
     session.cluster.run(session.carry_out(program))
-    result = session.write()
-    outcomes = outcomes_of(result)
-    if junit_file is not None:
-        write_whole(junit_file, junit(outcomes))
-    annotate_github(outcomes)
-    show(as_json(result) if options.format == "json" else fuzz_text(result).rstrip("\n"))
-    return ExitCode(result.exit_code)
+    return session.write()
 
 
 def _read_program(file: Path) -> Program:
@@ -110,24 +124,38 @@ class _FuzzSession:
         self._vouched = options.vouched
         self._is_ours = spec.cluster_choice.owned
         self._prefix = f"qq/fuzz/{time.time_ns():x}{secrets.token_hex(2)}/"
-        self.cluster: Cluster = make_cluster(spec)
-        self._interpreters = Interpreters(build_program(say), self._prefix, spec.concurrency, own_cluster=self._is_ours)
+        self._watched = self._new_cluster(spec.concurrency)
+        self.cluster: Cluster = self._watched.cluster
+        self._interpreters = self._watched.interpreters
         self._folder = RunFolder.create(Path(spec.out), "fuzz", f"seed{spec.seed}")
         self._stop = StopRequest(patient=True)
         self._search = FuzzSearch(self._run, self._must_stop, say, self._keep)
         self._result = FuzzResult(spec.cluster, spec.seed, str(self._folder.path), spec.client_anomalies, words)
         self._result.left_out = dict.fromkeys(options.without, "--without")
-        self._began_ns = time.time_ns()
+
+    def _new_cluster(self, lanes: int = 1) -> WatchedCluster:
+        cluster = make_cluster(self._spec)
+        return WatchedCluster(cluster, Interpreters(build_program(say), self._prefix, lanes, own_cluster=self._is_ours))
+
+    def _connect(self, watched: WatchedCluster) -> None:
+        watched.interpreters.connect(watched.cluster.pd_addresses, self._access, self._folder.path / "client.log")
 
     async def carry_out(self, program: Program | None) -> None:
-        """Start the cluster, repeat ``program`` or search if it is None, then save the logs and stop the cluster."""
+        """Repeat ``program``, or search if it is None. Shrink a crash of the search, if we can create more clusters."""
         self._loop = asyncio.get_running_loop()
+        await self._use_cluster(program)
+        if self._watched.crashes and program is None and self._spec.docker is not None:
+            with self._stop.on_signals():
+                await self._shrink_crash(self._watched.crashes[0])
+
+    async def _use_cluster(self, program: Program | None) -> None:
+        """Start the cluster, repeat ``program`` or search if it is None, then save the logs and stop the cluster."""
         try:
             await self.cluster.start(self._interpreters.borders, say)
             await self._choose_steps(program)
             with self._stop.on_signals(), tempfile.TemporaryDirectory() as home:
                 set_hypothesis_home_dir(home)  # otherwise it leaves a folder in the current one
-                self._interpreters.connect(self.cluster.pd_addresses, self._access, self._folder.path / "client.log")
+                self._connect(self._watched)
                 self._search.began = time.monotonic()
                 try:
                     await asyncio.to_thread(self._work, program)
@@ -155,7 +183,7 @@ class _FuzzSession:
         self._result.left_out |= left_out(versions, own_cluster=self._is_ours, vouched=self._vouched)
         if program and (missing := program.kinds.intersection(self._result.left_out)):
             kind = min(missing)
-            raise UsageError(f"the program needs {kind}, which is left out: {self._result.left_out[kind]}")
+            raise MissingCallError(f"the program needs {kind}, which is left out: {self._result.left_out[kind]}")
 
     def _work(self, program: Program | None) -> None:
         if program:
@@ -168,27 +196,43 @@ class _FuzzSession:
 
     def _run(self, programs: Sequence[Program]) -> list[Trace | None]:
         """Run programs from the search's thread, append their traces to ``programs.jsonl``, and return the traces."""
-        traces = asyncio.run_coroutine_threadsafe(self._run_and_watch(programs), self._loop).result()
+        traces = asyncio.run_coroutine_threadsafe(self._watched.run(programs, self._must_stop), self._loop).result()
+        self._result.crashes = list(dict.fromkeys(map(describe_exit, self._watched.crashes)))
+        self._result.failure = self._result.failure or self._watched.failure
         try:
-            with (self._folder.path / "programs.jsonl").open("ab") as file:
+            with (self._folder.path / TRACES).open("ab") as file:
                 file.write(msgspec.json.Encoder().encode_lines([trace for trace in traces if trace]))
         except OSError as error:
             self._result.failure = f"cannot record the programs: {error.strerror}"
         return traces
 
-    async def _run_and_watch(self, programs: Sequence[Program]) -> list[Trace | None]:
-        traces = await self._interpreters.run(programs, self._must_stop)
-        self._result.failure = self._result.failure or self._interpreters.failure
+    async def _shrink_crash(self, crash: ServerExit) -> None:
+        """Add a finding with the program that causes a crash, or else a warning."""
+        say(f"{crash.describe()}; looking for the program on new clusters")
+        found_s = round(time.monotonic() - self._search.began, 1)
+        trials = CrashTrials(self._new_cluster, self._connect)
+
+        def crashes_of(program: Program) -> list[ServerExit]:
+            crashes = asyncio.run_coroutine_threadsafe(trials.crashes_of(program), self._loop).result()
+            if crashes:
+                say(f"a program of {count(len(program.steps), 'step')} crashes a server")
+            return crashes
+
+        def must_stop() -> bool:
+            return self._stop.requested or bool(trials.failure)
+
         try:
-            for each in await self.cluster.find_exits(self._began_ns) or ():
-                sentence = " ".join((f"{each.describe()}.", *each.evidence))
-                if each.cause == "crash" and sentence not in self._result.crashes:
-                    self._result.crashes.append(sentence)
-                elif each.cause != "crash" and not each.recovered:
-                    self._result.failure = sentence
-        except EnvironmentFailure as error:
-            self._result.failure = str(error)
-        return traces
+            finding = await asyncio.to_thread(shrink_crash, crash, self._watched.suspects, crashes_of, must_stop)
+        finally:
+            await trials.close()
+        if finding:
+            finding.found_s = found_s
+            self._search.findings.append(finding)
+            self._keep(finding)
+        if trials.failure:
+            self._result.warnings.append(f"shrinking the crash ended early: {trials.failure}")
+        elif not finding and not self._stop.requested:
+            self._result.warnings.append("none of the latest programs caused the crash again when it ran alone")
 
     async def _resolve_locks(self) -> None:
         """Resolve the locks of abandoned transactions, if the cluster stays."""
@@ -226,7 +270,12 @@ class _FuzzSession:
         result.took_s = round(time.monotonic() - search.began, 1)
         result.median_s = round(statistics.median(search.seconds or [0]), 3)
         result.errors = dict(self._interpreters.errors)
-        result.conclude(self._known, client_ended=self._interpreters.has_crashed)
+        if search.stuck_by_chance:
+            result.warnings.append(
+                f"a call stayed open in {count(search.stuck_by_chance, 'program')}, but not repeatably"
+            )
+        crashes_differ = len({each.likeness for each in self._watched.crashes}) > 1
+        result.conclude(self._known, client_ended=self._interpreters.has_crashed, crashes_differ=crashes_differ)
         write_whole(self._folder.path / "fuzz.json", msgspec.json.encode(result))
         write_whole(self._folder.report, render_fuzz(result).encode())
         return result

@@ -10,7 +10,20 @@ import hypothesis
 from hypothesis import strategies as st
 
 from quorumquake.harness.campaigns.fuzz.weights import WEIGHTS
-from quorumquake.harness.core.steps import KEYS, LOCKS, MOST_TXNS, ORDERS, READS, SCANS, WRITES, Program, Step
+from quorumquake.harness.core.steps import (
+    HISTORIES,
+    KEYS,
+    LOCKS,
+    MOST_TXNS,
+    ORDERS,
+    READS,
+    REPEATABLE,
+    SCANS,
+    UNDONE,
+    WRITES,
+    Program,
+    Step,
+)
 
 T = TypeVar("T")
 
@@ -57,6 +70,7 @@ def _position(length: int) -> st.SearchStrategy[int]:
 
 def _is_sent(call: str, key: str, before: Sequence[Step]) -> bool:
     """Whether client-go would accept a call on this key after the transaction's steps ``before``."""
+    before = [step for step in before if step.mode != UNDONE]
     if call == "shared-lock":
         return any(step.call in (*WRITES, *LOCKS) for step in before)  # it needs a primary key
     writes = [step.call for step in before if step.call in WRITES and step.keys == key]
@@ -87,7 +101,7 @@ class _Draw:
         if orders and self._chance(WEIGHTS.server_order_percent):
             order = self._one(orders)
             scripts.append([Step(0, order, "" if order == "merge" else self._one(KEYS))])
-        steps: list[Step] = []
+        steps = self._histories()
         script: list[Step] = []
         same_txn_percent = self._one(WEIGHTS.same_txn_percents)
         while scripts := [each for each in scripts if each]:
@@ -96,9 +110,26 @@ class _Draw:
             steps.append(script.pop(0))
         return Program(tuple(steps), pessimistic).without(self._left_out)
 
+    def _histories(self) -> list[Step]:
+        """Draw the steps that give keys old records; most programs have none."""
+        if not self._chance(WEIGHTS.history_percent):
+            return []
+        return [Step(0, self._one(HISTORIES), self._one(KEYS)) for _ in range(self._one(WEIGHTS.histories))]
+
+    def _repeats(self, txn: int, calls: Sequence[Step], *, is_pessimistic: bool) -> list[Step]:
+        """Draw the steps that send requests again after the ``calls`` of a transaction; most have none."""
+        if not self._chance(WEIGHTS.repeat_percent):
+            return []
+        requests = [each for each in REPEATABLE if is_pessimistic or each != "lock"]
+        requests = [each for each in requests if self._chance(WEIGHTS.repeated_kind_percent)]
+        if {"lock", "prewrite"} <= set(requests) and any(step.kinds == {"fair-lock", UNDONE} for step in calls):
+            requests.remove("prewrite")  # the two make TiKV panic (docs/findings.md), which would end every search
+        return [Step(txn, "repeat", mode=each) for each in requests]
+
     def _transaction(self, txn: int, *, is_pessimistic: bool) -> list[Step]:
         """Draw all steps of a transaction, sometimes with a first step that makes its locks expire at once."""
         steps = self._calls(txn, is_pessimistic=is_pessimistic)
+        steps += self._repeats(txn, steps, is_pessimistic=is_pessimistic)
         is_stopped = any(step.call in ("hold", "abandon") for step in steps)
         percent = WEIGHTS.short_lifetime_if_stopped_percent if is_stopped else WEIGHTS.short_lifetime_percent
         return [Step(txn, "short-lifetime"), *steps] if self._chance(percent) else steps
@@ -108,17 +139,16 @@ class _Draw:
         steps: list[Step] = []
         key = self._one(KEYS)
         choices = WEIGHTS.pessimistic_calls if is_pessimistic else WEIGHTS.optimistic_calls
+        is_fair = is_pessimistic and self._chance(WEIGHTS.fair_txn_percent)
         for _ in range(self._one(WEIGHTS.calls_per_txn)):
             if not self._chance(WEIGHTS.same_key_percent):
                 key = self._one(KEYS)
             calls = [call for call in choices if _is_sent(call, key, steps)]
             step = self._call(txn, self._one(calls), key)
-            sends_request = step.call in READS or is_pessimistic
-            if sends_request and self._chance(WEIGHTS.call_fault_percent):
-                request = "read" if step.call in READS else "lock"
-                steps += self._disturbed(step, self._one(WEIGHTS.call_faults), request, key)
+            if is_fair and step.call in ("put", "delete") and "fair-lock" not in self._left_out:
+                steps += [*self._statement(Step(txn, "fair-lock", key), key, is_pessimistic=True), step]
             else:
-                steps.append(step)
+                steps += self._statement(step, key, is_pessimistic=is_pessimistic)
         if self._chance(WEIGHTS.rollback_percent):
             return [*steps, Step(txn, "rollback")]
         modes = [each for each in WEIGHTS.commit_modes if not (is_pessimistic and each == "pipelined")]
@@ -129,6 +159,19 @@ class _Draw:
         fault = self._one(WEIGHTS.commit_faults)
         request = "decision" if self._chance(WEIGHTS.decision_fault_percent) else "prewrite"
         return steps + self._disturbed(commit, fault, request, *keys)
+
+    def _statement(self, step: Step, key: str, *, is_pessimistic: bool) -> list[Step]:
+        """Return a call on ``key``: alone, with a fault, or after a lock of that key that is rolled back."""
+        sends_request = step.call in READS or is_pessimistic
+        if sends_request and self._chance(WEIGHTS.call_fault_percent):
+            request = "read" if step.call in READS else "lock"
+            return self._disturbed(step, self._one(WEIGHTS.call_faults), request, key)
+        undone = Step(step.txn, "fair-lock", key, UNDONE)
+        if is_pessimistic and undone.kinds.isdisjoint(self._left_out) and self._chance(WEIGHTS.undone_lock_percent):
+            if self._chance(WEIGHTS.late_undo_percent):
+                return [Step(step.txn, "hold", key, "decision"), undone, step, Step(step.txn, "release")]
+            return [undone, step]
+        return [step]
 
     def _disturbed(self, step: Step, fault: str, request: str, *keys: str) -> list[Step]:
         """Return fuzz steps that set up a request fault and then run ``step``.
@@ -151,7 +194,8 @@ class _Draw:
     def _call(self, txn: int, call: str, key: str) -> Step:
         """Draw the keys and the mode of a call that includes ``key``. For the call ``read``, also draw its kind."""
         if call in WRITES:
-            return Step(txn, call, key)
+            is_undone = UNDONE not in self._left_out and self._chance(WEIGHTS.undone_write_percent)
+            return Step(txn, call, key, UNDONE if is_undone else "")
         if call == "lock-if-exists":
             return Step(txn, call, key, "values")
         if call in LOCKS:

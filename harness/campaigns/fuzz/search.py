@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from quorumquake.checkers.store.programs import Violation, judge
+from quorumquake.checkers.store.programs import STUCK, Violation, judge
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.core.steps import ORDERS, Program, Trace
@@ -35,6 +35,7 @@ class FuzzSearch:
         keep: receives each finding when it is new.
         steps: how many steps of each kind have succeeded in drawn programs.
         seconds: how long each of these programs took, if it had no order to the servers.
+        stuck_by_chance: how many programs had a stuck call that did not show again. They are no findings.
     """
 
     run: Callable[[Sequence[Program]], list[Trace | None]]
@@ -46,6 +47,7 @@ class FuzzSearch:
     judged: int = 0
     steps: Counter[str] = field(default_factory=Counter)
     seconds: list[float] = field(default_factory=list)
+    stuck_by_chance: int = 0
     _forms: dict[tuple[str, bool, frozenset[str]], FuzzFinding] = field(default_factory=dict)
     began: float = field(default_factory=time.monotonic)
 
@@ -69,7 +71,10 @@ class FuzzSearch:
         for trace, violation in failures:
             if violation and not any(_alike(violation, each.violation) for each in self.findings):
                 shown = sum(_alike(other, violation) for _, other in failures)
-                self._count_for(None, FuzzFinding(trace, violation, shown, len(failures)))
+                if violation.rule == STUCK and shown <= _RELIABLE:
+                    self.stuck_by_chance += 1
+                else:
+                    self._count_for(None, FuzzFinding(trace, violation, shown, len(failures)))
 
     def _count(self, traces: Sequence[Trace | None]) -> list[Trace]:
         """Add the traces to the statistics; return only the traces of the programs that ran to their end."""
@@ -91,6 +96,9 @@ class FuzzSearch:
         """
         form = (violation.rule, violation.by_library)
         kinds = next((key[2] for key in self._forms if key[:2] == form and key[2] <= trace.program.kinds), None)
+        if kinds is None and violation.rule == STUCK:  # only its repetition can make it a finding
+            self._shrink(trace, violation)
+            return
         if kinds is None and self.must_stop():  # no time to tell them apart, and the search will not pass anyway
             same = next((each for each in self.findings if _alike(each.violation, violation)), None)
             self._count_for(same, FuzzFinding(trace, violation, 0, 0))
@@ -115,6 +123,9 @@ class FuzzSearch:
         examples = {trace.program: (trace, violation)}
         # A smaller program must fail as reliably as this one, or shrinking would end at one that hardly ever does.
         repeated, _ = self._failures(trace.program, violation, _TRIALS)
+        if violation.rule == STUCK and len(repeated) < _RELIABLE:
+            self.stuck_by_chance += 1
+            return
         needed = _RELIABLE if len(repeated) >= _RELIABLE else 1
 
         def fails(program: Program) -> bool:

@@ -37,6 +37,9 @@ class FuzzWeights(NamedTuple):
     same_txn_percents: tuple[int, ...] = (50, 80, 95)
     # Calls that keep the key of the previous call: two calls on one key meet in client-go's buffer.
     same_key_percent: int = 35
+    # Programs whose keys have old records, and how many runs of them. Each run costs ten writes.
+    history_percent: int = 20
+    histories: range = range(1, 4)
 
     # An optimistic transaction mostly writes, because its locks send nothing before the commit.
     optimistic_calls: tuple[str, ...] = weighted({WRITES: 4, "read": 3, "lock": 1})
@@ -53,6 +56,15 @@ class FuzzWeights(NamedTuple):
     lock_modes: tuple[str, ...] = weighted({DEFAULT_MODE: 1, "values": 2})
     # Locks that draw a second key, so that one key can be locked while the other is refused.
     second_lock_key_percent: int = 25
+    # Pessimistic transactions that take a fair lock before each put and delete, as TiDB does by default.
+    fair_txn_percent: int = 35
+
+    # Writes whose statement is rolled back. Rare, because that concerns only client-go's buffer.
+    undone_write_percent: int = 8
+    # Pessimistic calls that first lock their key in a statement that is rolled back, as when TiDB retries one.
+    undone_lock_percent: int = 20
+    # Rollbacks of such a lock that arrive only after the call, which then meets its own transaction's lock.
+    late_undo_percent: int = 65
 
     # Transactions that end in a rollback. Rare, because most promises are about commits.
     rollback_percent: int = 8
@@ -72,6 +84,10 @@ class FuzzWeights(NamedTuple):
     # Transactions whose locks expire at once. That matters most if one is held or abandoned, so others meet its locks.
     short_lifetime_percent: int = 20
     short_lifetime_if_stopped_percent: int = 65
+    # Transactions whose requests arrive again after their end, and the chance of each kind of request then. Often
+    # several kinds come, because one late request leaves a lock and only the next one does harm with it.
+    repeat_percent: int = 35
+    repeated_kind_percent: int = 65
 
 
 WEIGHTS: Final = FuzzWeights()

@@ -26,7 +26,8 @@ Choices = Mapping[str, Sequence[Any]]  # the values of each option; a repeated v
 WORKLOADS: Final = by_weight({"bank": 4, "register": 2, "scans": 2, "append": 1})
 # To draw a further option, add a line to one of these three tables.
 OF_CLUSTERS: Final[Choices] = {
-    "kv": (4, 4, 4, 5),  # replicas can move only if there is a spare store
+    "replicas": (3, 3, 3, 5),  # --deep adds a spare store
+    "tick-ms": (200, 200, 200, 200, 400, 1000),  # a short tick gives more elections; a restart fits into a long lease
 }
 OF_TRANSACTIONS: Final[Choices] = {
     "locks": ("optimistic", "pessimistic", "fair", MIXED),
@@ -144,6 +145,8 @@ def _draw_nemeses(stream: Stream, nemeses: Sequence[str]) -> tuple[str, ...]:
 def _open_options(workload: str, given: Mapping[str, Any]) -> Choices:
     """Return the options that the user has not given, with the values that the workload and the release can have."""
     choices = dict(OF_CLUSTERS)
+    if "kv" in given or "pd-config" in given:  # they decide how many replicas there are
+        del choices["replicas"]
     traits = traits_of(workload_class(workload))
     if traits.has_transactions:
         choices |= OF_TRANSACTIONS

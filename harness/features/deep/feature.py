@@ -9,6 +9,7 @@ from typing import Any, Final, cast
 from quorumquake.checkers.run.coverage import Coverage, modes_missed
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.cluster.api import COLLECT_GARBAGE, Store
+from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import cluster_in
@@ -18,6 +19,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import observed
 from quorumquake.harness.core.interfaces import Generator, Workload
 from quorumquake.harness.core.op import COLLECT, NEMESIS, Op
+from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import AddedFaults, CheckCase, Feature, NemesisOps, Phase, Settings
@@ -30,15 +32,17 @@ from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.modes import Modes
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
-STORES: Final = 4  # one more than a region has replicas, so that replicas can move
-ADDED: Final = ("requests", "aimed", "store-power-loss")  # to the nemeses of ``all``, in Docker
+ADDED: Final = ("requests", "aimed", "store-power-loss", "raft", "churn")  # to the nemeses of ``all``, in Docker
 # With 8 accounts, the clients mostly wait for each other's locks, and one delayed request stops them all.
 _WIDER_WORKLOADS: Final = {"bank": {"accounts": 40, "total": 4000}}
+_MORE_OPERATIONS: Final = {"bank": {"scans": "both"}}
+_TICKS_MS: Final = (200, 200, 200, 600)  # a restart fits into the long one's lease, but its elections take much time
 _MODES: Final = ("locks", "commit", "read-from")
 _LIMIT_LATENCY: Final = ("recovery",)  # these workloads hold the speed of the cluster against a limit
-# How long a leader must be away to lose its office for certain. An election ends after 4 s with the deep settings, and
-# after 20 s without them; PD's leader has a lease of 5 s.
-_QUICK: Final = ElectionTimes(region_ms=8_000, pd_ms=10_000)
+# How long a leader must be away to lose its office for certain. An election begins after at most 20 ticks, which is
+# 20 s with TiKV's default; PD's leader has a lease of 5 s.
+_ELECTION_TICKS: Final = 20
+_ELECTION_MARGIN_MS: Final = 4_000
 _USUAL: Final = ElectionTimes(region_ms=25_000, pd_ms=10_000)
 
 
@@ -48,8 +52,10 @@ class Deep(Feature):
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)
         self._keeps_settings = not spec.simulated and spec.docker is None  # its servers were started before the run
-        settings.elections = _USUAL if self._keeps_settings else _QUICK
-        settings.has_quick_elections = not self._keeps_settings
+        tick_ms = (spec.docker.tick_ms if spec.docker else None) or QUICK_TICK_MS
+        by_tick = _USUAL._replace(region_ms=_ELECTION_TICKS * tick_ms + _ELECTION_MARGIN_MS)
+        settings.elections = _USUAL if self._keeps_settings else by_tick
+        settings.has_quick_elections = not self._keeps_settings and tick_ms == QUICK_TICK_MS
         settings.collects_garbage = settings.counts_modes = not spec.uses_raw
         modes = Modes.of(spec)
         settings.optional_modes = (  # here, ``mixed`` means those that the cluster has
@@ -73,13 +79,18 @@ class Deep(Feature):
         if cluster.kind == "docker" and "concurrency" not in given and workload not in _LIMIT_LATENCY:
             options["rate"] = AUTO
         if cluster.new_servers:
-            options["kv"] = STORES
+            options["kv"] = given.get("replicas", USUAL_REPLICAS) + 1  # a spare store, so that replicas can move
         return options
 
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
         if options.deep and options.cluster_choice.own_real_servers and not options.target:
-            return AddedFaults(ADDED, _WIDER_WORKLOADS.get(options.workload, {}))
+            return AddedFaults(
+                ADDED,
+                _WIDER_WORKLOADS.get(options.workload, {}),
+                _MORE_OPERATIONS.get(options.workload, {}),
+                Streams(options.seed)("tick").choice(_TICKS_MS),
+            )
         return AddedFaults()
 
     @staticmethod

@@ -59,6 +59,12 @@ OPTIMISTIC = [
     ("1 put a; 1 commit: @31; 0 get a: a=0", "stale-snapshot"),
     ("1 put a; 1 commit: @30; 0 get a: a=1", None),  # async commit can take the next timestamp
     ("1 put a; 1 commit; 0 get a stale: a=0 @5", None),
+    # Statements that are rolled back, and keys with a history.
+    ("1 put a; 1 delete a undone; 1 get a: a=1; 1 commit; 0 get a: a=1", None),
+    ("1 insert a undone; 1 commit; 0 get a: a=0", None),
+    ("1 put a undone; 1 commit; 0 get a: a=1", "uncommitted-read"),
+    ("0 old-versions b; 0 get b: b=old", "wrong-snapshot"),
+    ("0 old-versions b; 0 get b read-committed: b=old", None),
     # Own writes, and scans.
     ("1 delete a; 1 put b; 1 scan abc: b=2 c=0", None),
     ("1 delete a; 1 get a: a=0", "internal"),

@@ -155,3 +155,23 @@ def test_a_failed_start_is_blamed_on_open_files_only_if_they_are_too_many(spec_w
 )
 def test_the_check_of_tikv_counts_only_for_what_stops_a_store(output, is_refusal):
     assert refusal_in(output) == (output.splitlines()[-1] if is_refusal else "")
+
+
+@pytest.mark.parametrize("deep", [False, True])
+@pytest.mark.parametrize("tick_ms", [200, 333, 1000])
+def test_every_tick_has_a_lease_that_is_safe_while_clocks_drift(spec_with, tick_ms, deep):
+    own = '[raftstore]\nraft-election-timeout-ticks = 5\nraft-store-max-leader-lease = "4s"\n'
+    spec = spec_with(own, tick_ms=tick_ms, deep=deep)
+    settings, notes = set_up(spec)
+    assert settings["raftstore.raft-base-tick-interval"] == f"{tick_ms}ms"
+    assert StoreSetup(spec.docker, needs_of(spec)).why_no_drift() == ""
+    assert "--tick-ms changes keys" in notes
+    assert ("1720ms" in notes) == (tick_ms == 200)
+
+
+def test_five_replicas_reach_pd_and_need_five_stores(spec_with):
+    spec = spec_with(replicas=5, deep=True)
+    of_pd = tomllib.loads(StoreSetup(spec.docker, needs_of(spec)).config("pd").decode())
+    assert (of_pd["replication"]["max-replicas"], spec.docker.kv) == (5, 6)
+    with pytest.raises(UsageError, match="add --kv 5"):
+        spec_with(replicas=5)

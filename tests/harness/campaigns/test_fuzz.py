@@ -6,6 +6,7 @@ from pathlib import Path
 
 import hypothesis
 import pytest
+from msgspec.structs import replace
 
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.harness.campaigns.fuzz.calls import left_out
@@ -49,7 +50,7 @@ def test_the_user_can_vouch_for_a_nightly_but_not_for_an_old_release():
 
 
 def test_a_cluster_of_others_is_not_changed_or_read_beyond_our_prefix():
-    risky = {"split", "merge", "change-leader", "open-scan", "open-reverse-scan", "read-committed-follower"}
+    risky = {"repeat", "split", "merge", "change-leader", "open-scan", "open-reverse-scan", "read-committed-follower"}
     assert left_out(["9.0.0"], own_cluster=False).keys() == risky
     assert left_out(["9.0.0"], own_cluster=True) == {}
 
@@ -62,8 +63,13 @@ def test_a_seed_draws_the_same_programs_without_what_is_left_out():
 
 
 @pytest.mark.long
-def test_every_kind_of_step_is_drawn():
-    assert {kind for program in draw_programs(1, 500, ()) for kind in program.kinds} == KINDS
+def test_every_kind_of_step_is_drawn_but_not_the_known_panic():
+    programs = draw_programs(1, 500, ())
+    assert {kind for program in programs for kind in program.kinds} == KINDS
+    fatal = {("fair-lock", "undone"), ("repeat", "lock"), ("repeat", "prewrite")}
+    for program in programs:
+        for txn in program.pessimistic:
+            assert not fatal <= {(step.call, step.mode) for step in program.steps if step.txn == txn}
 
 
 def test_shrinking_drops_steps_and_makes_the_rest_plain():
@@ -145,6 +151,38 @@ def test_shrinking_that_runs_out_of_time_says_so_in_the_signature():
     search.explore(1, 10, ())
     assert (kept[0].shown, len(kept[0].trace.program.steps) > 1) == (REPETITIONS, True)
     assert kept[0].signature.startswith("uncommitted-read in get by TiKV, partly shrunk [")
+
+
+@pytest.mark.parametrize("is_repeatable", [True, False])
+@pytest.mark.parametrize("is_search", [True, False])
+def test_a_stuck_call_is_a_finding_only_if_it_shows_again(monkeypatch, is_repeatable, is_search):
+    program = program_of("1 put a; 1 commit; 0 get a")
+    ran = []
+
+    def run_one(each):
+        ran.append(each)
+        trace = carry_out(each)
+        is_stuck = is_repeatable or len(ran) <= 2
+        outcomes = [replace(out, stuck=is_stuck and step.call == "get") for _, step, out in trace.rows()]
+        return replace(trace, outcomes=tuple(outcomes))
+
+    search = FuzzSearch(lambda programs: list(map(run_one, programs)), lambda: bool(ran), print, lambda _: None)
+    if is_search:
+        monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.search.draw_programs", lambda *_: [program])
+        search.explore(1, 3600, ())
+    else:
+        search.repeat(program)
+    signature = f"stuck-call in get by TiKV or client-go [{'get' if is_search else 'commit get put'}]"
+    assert [each.signature for each in search.findings] == ([signature] if is_repeatable else [])
+    assert bool(search.stuck_by_chance) != is_repeatable
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["1 put a; 1 repeat lock", "1 put a; 0 old-locks a", "1 put a; 1 fair-lock ac undone", "1 put a; 1 lock a undone"],
+)
+def test_repeats_follow_the_end_and_histories_come_first_and_only_one_fair_lock_is_undone(text):
+    assert program_of(text, [1]).without(()) == program_of("1 put a", [1])
 
 
 def finding(text, *, by_library=False):

@@ -14,11 +14,15 @@ from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_s
 FILES = [*sorted(SCENARIOS.glob("*.toml")), SCENARIOS.parent / "late-timeout-now.toml"]
 
 
+@pytest.fixture(autouse=True)
+def _any_machine(monkeypatch):
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.why_no_disks", lambda: "")
+
+
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
 def test_a_scenario_finds_its_settings_and_can_be_saved_again(file, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.why_no_disks", lambda: "")
     with without_engine(lambda _: None):
         plan = plan_run(read_scenario(file, {}).spec)
         write_scenario(tmp_path / "saved.toml", scenario_of(plan.spec, plan.schedule))
@@ -37,6 +41,35 @@ def test_each_step_needs_a_verified_fault_of_its_own_at_its_time(second):
     planned = [PlannedFault(number, "merge", number * SECOND, 0, {"key": 0}) for number in (2, 3)]
     assert not why_incomplete(planned, [happened(2), happened(3)])
     assert "merge at 3 s" in why_incomplete(planned, [happened(2), *second])
+
+
+@pytest.mark.parametrize(
+    ("name", "stores", "regions", "writes", "missing"),
+    [
+        ("tikv-11396", "11", "77", 700, ""),
+        ("tikv-11396", "11", "77", 20, "only 20"),
+        ("tikv-12618", "1111", "7777", 0, ""),
+        ("tikv-12618", "1112", "7777", 0, "old leader"),
+        ("tikv-12663", "231", "777", 0, ""),
+        ("tikv-12663", "231", "778", 0, "other regions"),
+        ("tikv-18129", "1211", "7677", 0, ""),
+        ("tikv-18129", "1231", "7687", 0, "other regions"),
+        ("tikv-18129", "1213", "7677", 0, "power loss"),
+        ("tikv-18129", "1111", "7677", 0, "both regions"),
+    ],
+)
+def test_verified_faults_must_also_fit_together(name, stores, regions, writes, missing):
+    """Each digit is the store or the region of one fault. A region merges into the one before it."""
+    with without_engine(lambda _: None):
+        planned = plan_run(read_scenario(SCENARIOS / f"{name}.toml", {}).spec).schedule.faults
+    injected = []
+    for step, store, region in zip(planned, stores, map(int, regions), strict=True):
+        times = (step.start, step.start + step.duration)
+        measured = {"region": region, "into": region - 1}
+        injected.append(InjectedFault(step.kind, *times, False, True, [f"kv{store}"], step.plan, measured, True))
+    reason = why_incomplete(planned, injected[::-1], name, [0, *[5 * SECOND] * writes, 60 * SECOND])
+    assert missing in reason
+    assert bool(reason) == bool(missing)
 
 
 def test_an_unknown_name_is_refused():

@@ -33,9 +33,8 @@ ALLOWED = {
     "cluster/sim/cluster.py": ["deep"],  # the released name of its argument for quick elections
     "cluster/sim/bugs/scans.py": ["deep"],  # an option that a planted bug needs
     # These load or list the files of settings, all in the same way.
-    "cluster/tikv/layout.py": ["kv_layers"],
-    "cluster/tikv/store_setup.py": ["deep", "kv_layers", "kv_layers"],
-    "cluster/tikv_in_docker.py": ["kv_layers", "kv_layers"],
+    "cluster/tikv/layout.py": ["deep", "kv_layers"],
+    "cluster/tikv_in_docker.py": ["kv_layers"],
 }
 
 

@@ -60,6 +60,13 @@ def test_faults_reach_the_requests_that_they_name(standin, tmp_path):
         assert ("d", "8") not in outcome[11].values
 
 
+def test_histories_and_undone_writes_leave_the_values_as_they_were(standin, tmp_path):
+    histories = "0 old-versions a; 0 old-versions b; 0 old-locks c; 0 old-rollbacks d"
+    repeat(standin, tmp_path, f"{histories}; 1 put d; 1 delete d undone; 1 insert b undone; 1 batch-get abcd")
+    reads = [trace.outcomes[-2] for trace in traces_in(tmp_path)]
+    assert {read.values for read in reads if read.status == "ok"} == {tuple((INITIAL | {"d": "5"}).items())}
+
+
 def test_a_file_with_a_call_that_the_stores_lack_is_not_run(standin, tmp_path):
     done = repeat(standin, tmp_path, "1 put a; 1 shared-lock c", [1])
     assert (done.returncode, "needs shared-lock" in done.stderr) == (ExitCode.USAGE, True), done.stderr

@@ -7,7 +7,7 @@ import contextlib
 import json
 import re
 import textwrap
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
@@ -24,6 +24,7 @@ from quorumquake.harness.system.go_program import CLIENT
 
 PROGRAM_S: Final = 60.0  # client-go retries for 20 to 40 s
 _FAILURES_IN_A_ROW: Final = 2  # of each lane; then the cluster counts as gone
+_REMEMBERED: Final = 5  # ended programs for each lane; they cover the seconds until a crash is noticed
 _IMPORTS: Final = re.compile(r"^import \(\n(.*?)^\)\n", re.MULTILINE | re.DOTALL)
 _decode: Final = msgspec.json.Decoder(tuple[StepOutcome, ...] | str).decode
 
@@ -43,6 +44,9 @@ class Interpreters:
         self._command = [str(executable), f"--own-cluster={str(own_cluster).lower()}"]
         self._processes: dict[str, asyncio.subprocess.Process] = {}
         self._in_a_row = 0
+        self._running: dict[str, Program] = {}  # by lane, the oldest first
+        self._ended: deque[Program] = deque(maxlen=_REMEMBERED * lanes)
+        self._is_aborted = False
         self.borders = [f"{lane}{half}/".encode() for lane in self._prefixes for half in (0, 1)]
         self.errors: Counter[str] = Counter()
         self.has_crashed = False
@@ -61,12 +65,16 @@ class Interpreters:
 
         async def work(lane: str) -> None:
             for i, program in waiting:
-                if must_stop() or self.failure:
+                if must_stop() or self.failure or self._is_aborted:
                     return
+                self._running[lane] = program
                 answer = await self._ask(lane, program)
+                self._ended.append(self._running.pop(lane))
                 self._in_a_row = self._in_a_row + 1 if isinstance(answer, str) else 0
                 if not isinstance(answer, str):
                     traces[i] = Trace(program, answer)
+                    if any(outcome.stuck for outcome in answer):
+                        await self._end(lane)  # the open call must not disturb the next program
                     continue
                 self.errors[without_numbers(answer)] += 1
                 if self._in_a_row >= _FAILURES_IN_A_ROW * len(self._prefixes):
@@ -74,6 +82,17 @@ class Interpreters:
 
         await all_of(map(work, self._prefixes))
         return traces
+
+    def latest_programs(self) -> list[Program]:
+        """Return the running programs, the oldest first, and then those that have just ended, the latest first."""
+        return list(dict.fromkeys([*self._running.values(), *reversed(self._ended)]))
+
+    def abort(self) -> None:
+        """Kill the processes in the middle of their programs, and start no further program."""
+        self._is_aborted = True
+        for process in self._processes.values():
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
 
     async def _ask(self, lane: str, program: Program) -> tuple[StepOutcome, ...] | str:
         if lane not in self._processes:
@@ -92,11 +111,14 @@ class Interpreters:
         assert process.stdout is not None
         process.stdin.write(msgspec.json.encode(program) + b"\n")
         try:
-            if line := await asyncio.wait_for(process.stdout.readline(), PROGRAM_S):
+            line = await asyncio.wait_for(process.stdout.readline(), PROGRAM_S)
+            if line.endswith(b"\n"):
                 return _decode(line)
         except TimeoutError:
             await self._end(lane)
             return "the program did not end in time"
+        if self._is_aborted:
+            return "the program was aborted"
         self.has_crashed |= await process.wait() != 0
         await self._end(lane)
         with self._log.open("ab") as log:
@@ -128,7 +150,7 @@ def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bo
     imports = sorted({line for _, block, _ in parts for line in block.splitlines() if line})
     outcomes = "".join(
         f'\t\t{{Status: "{out.status}", Began: {out.began}, Ended: {out.ended}, StartTS: {out.start_ts}, TS: {out.ts}, '
-        f"Values: [][2]string{_literal(out.values)}}},\n"
+        f"Stuck: {json.dumps(out.stuck)}, Values: [][2]string{_literal(out.values)}}},\n"
         for out in trace.outcomes
     )
     steps = "".join(

@@ -12,6 +12,8 @@ import itertools
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, BinaryIO, Final
 
+import msgspec
+
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
 from quorumquake.cluster.api.raw import RAW_CALLS, RAW_READS, RawAnswer, RawPair
 from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, Disturbed
@@ -31,6 +33,7 @@ from quorumquake.cluster.tikv.clients.client_go.transactions import (
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import ATTEMPTS, CLIENT_SAID, COMMIT_DEADLINE_US
 from quorumquake.harness.core.replaced import replaces
+from quorumquake.harness.core.settling import SweptLock
 
 RESOLVE_TIMEOUT_S: Final = 30.0  # a lock lives for up to 20 s, and an election can take as long
 
@@ -191,6 +194,11 @@ class GoStore:
     async def resolve_locks(self, start: bytes, end: bytes) -> int:
         """Resolve all locks of ``start <= key < end``; return how many there were."""
         return (await self.ask(process.RESOLVE_LOCKS, timeout_s=RESOLVE_TIMEOUT_S, keys=[start, end])).commit_ts
+
+    async def sweep_locks(self, start: bytes = b"\0", end: bytes = b"\xff") -> list[SweptLock]:
+        """Try once to resolve each expired lock of ``start <= key < end``; return what became of each lock."""
+        reply = await self.ask(process.SWEEP_LOCKS, timeout_s=RESOLVE_TIMEOUT_S, keys=[start, end])
+        return [msgspec.json.decode(each or b"", type=SweptLock) for each in reply.values]
 
     async def close(self) -> None:
         """Roll back all active transactions, and close the connections."""

@@ -31,6 +31,7 @@ const (
 	opRaw                     // makes the call of RawKV with the number `limit`
 	opFindSafeReplica         // finds a replica from keys[0] to keys[1] whose safe timestamp is at least ts
 	opReadSafeReplica         // reads keys[2:] at ts from the replica with the address keys[0] and the route keys[1]
+	opSweepLocks              // resolves each expired lock from keys[0] to keys[1] once, and reports the outcomes
 )
 
 // The modes of a transaction or a snapshot, as in process.py.

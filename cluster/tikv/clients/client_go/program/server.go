@@ -34,6 +34,7 @@ var ofConnection = map[int]func(context.Context, *txnkv.Client, *request, *reply
 	opTimestamp: timestamp, opCollectGarbage: collectGarbage, opCountOldVersions: countOldVersions, opCompact: compact,
 	opResolveLocks: resolveLocks, opGet: readSnapshot, opBatchGet: readSnapshot, opScan: readSnapshot,
 	opScanReverse: readSnapshot, opFindSafeReplica: findSafeReplica, opReadSafeReplica: readSafeReplica,
+	opSweepLocks: sweepLocks,
 }
 
 // start lets a goroutine carry out the request.

@@ -62,6 +62,9 @@ func (t *txn) close() {
 }
 
 func (t *txn) call(step Step, value []byte, out *Outcome) error {
+	if step.Call == "repeat" { // a late request can outlive its client
+		return t.wire.repeat(t.faults, step.Mode, t.keys(step.Keys))
+	}
 	if t.faults.abandonedAt() != nil {
 		return errAbandoned
 	}
@@ -92,6 +95,10 @@ func (t *txn) call(step Step, value []byte, out *Outcome) error {
 func (t *txn) write(step Step, value []byte, out *Outcome) error {
 	key := t.key(step.Keys[0])
 	buffer := t.kv.GetMemBuffer()
+	if step.Mode == "undone" { // as TiDB rolls a statement back: the write goes, and its lock stays
+		statement := buffer.Staging()
+		defer buffer.Cleanup(statement)
+	}
 	var marks []kv.FlagsOp
 	if step.Call == "insert" {
 		if own, err := buffer.Get(forever, key); err != nil {
@@ -115,7 +122,7 @@ func (t *txn) write(step Step, value []byte, out *Outcome) error {
 }
 
 // lock locks the step's keys at a new timestamp, and retries after a write conflict. An optimistic transaction only
-// records the keys, and locks them when it commits.
+// records the keys, and locks them when it commits. client-go rolls an undone fair lock back in the background.
 func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 	keys := t.keys(step.Keys)
 	if !t.isPessimistic {
@@ -140,7 +147,7 @@ func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 			t.kv.StartAggressiveLocking()
 		}
 		err = t.kv.LockKeys(t.faults.asSender(), attempt, keys...)
-		if t.kv.IsInAggressiveLockingMode() && err == nil {
+		if t.kv.IsInAggressiveLockingMode() && err == nil && step.Mode != "undone" {
 			t.kv.DoneAggressiveLocking(forever)
 		} else if t.kv.IsInAggressiveLockingMode() {
 			t.kv.CancelAggressiveLocking(forever)
@@ -149,7 +156,7 @@ func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 			break
 		}
 	}
-	if err != nil {
+	if err != nil || step.Mode == "undone" {
 		return err
 	}
 	out.TS = max(out.TS, attempt.MaxLockedWithConflictTS)

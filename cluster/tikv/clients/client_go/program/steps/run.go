@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	allKeys     = "abcd" // a and b lie in one region, c and d in the next
-	initialKeys = "ac"   // they begin with the value 0; the others are absent
-	lifetimeMS  = 1000   // the lifetime of locks; short, so that no call waits long for an abandoned transaction
+	allKeys      = "abcd" // a and b lie in one region, c and d in the next
+	initialKeys  = "ac"   // the others are absent at first
+	initialValue = "0"
+	lifetimeMS   = 1000 // the lifetime of locks; short, so that no call waits long for an abandoned transaction
 )
 
 // Step is a call of client-go, a fault of a transaction's requests, or an order to the servers.
@@ -37,6 +38,11 @@ type Program struct {
 	Pessimistic []int
 }
 
+// withClosing returns the steps, followed by the read of all keys that ends each program.
+func (p Program) withClosing() []Step {
+	return append(slices.Clone(p.Steps), Step{Call: "batch-get", Keys: allKeys})
+}
+
 // Outcome is what a step has returned.
 type Outcome struct {
 	Status    string      `json:"status"` // ok, fail or info
@@ -50,6 +56,7 @@ type Outcome struct {
 	Repeated  bool        `json:"repeated,omitempty"`  // client-go sent a request again, because its answer was lost
 	Unasked   string      `json:"unasked,omitempty"`   // the keys of a scan whose regions client-go never asked
 	Committed bool        `json:"committed,omitempty"` // the requests of a failed commit may have committed it
+	Stuck     bool        `json:"stuck,omitempty"`     // the call stayed open with nothing to wait for
 }
 
 // Interpreter carries out one program after the other, each on fresh keys.
@@ -90,8 +97,8 @@ type run struct {
 	outcomes []Outcome
 	txns     map[int]*txn
 	pending  sync.WaitGroup
-	mu       sync.Mutex
-	earlier  uint64 // the timestamp of the last snapshot outside of a transaction
+	mu       sync.Mutex // guards outcomes and earlier
+	earlier  uint64     // the timestamp of the last snapshot outside of a transaction
 }
 
 // key returns a key as TiKV has it. The keys of a later program lie closer to the border of the two regions, so a scan
@@ -112,7 +119,7 @@ func (r *run) keys(names string) (keys [][]byte) {
 }
 
 // Run starts the steps in their order; a step that blocks stays pending. At the end it releases all requests, rolls the
-// open transactions back, and reads all keys. That read is the last outcome.
+// open transactions back, and reads all keys. That read is the last outcome. A stuck call ends the program, and stays open.
 func (in *Interpreter) Run(program Program) ([]Outcome, error) {
 	r := &run{Interpreter: in, program: program, began: time.Now(), txns: map[int]*txn{}}
 	r.outcomes = make([]Outcome, len(program.Steps)+1)
@@ -126,12 +133,18 @@ func (in *Interpreter) Run(program Program) ([]Outcome, error) {
 		t.faults.release()
 		t.last = r.after(t.last, t.close)
 	}
-	r.pending.Wait()
-	<-r.start(len(program.Steps), Step{Call: "batch-get", Keys: allKeys})
+	if outcomes := r.awaitCalls(); outcomes != nil {
+		return outcomes, nil
+	}
+	closing := len(program.Steps)
+	r.start(closing, program.withClosing()[closing])
+	if outcomes := r.awaitCalls(); outcomes != nil {
+		return outcomes, nil
+	}
 	return r.outcomes, nil
 }
 
-// prepare writes the initial values.
+// prepare writes the initial values, and the histories of the keys.
 func (r *run) prepare() (err error) {
 	if r.ownCluster {
 		if err = r.splitAt([]byte(r.prefix + "1/")); err != nil {
@@ -139,14 +152,15 @@ func (r *run) prepare() (err error) {
 		}
 	}
 	for _, key := range r.keys(initialKeys) {
-		t, err := r.client.Begin()
-		if err != nil {
+		if err = r.putAlone(key, initialValue); err != nil {
 			return err
 		}
-		t.SetEnable1PC(true)
-		_ = t.Set(key, []byte("0"))
-		if err = t.Commit(context.Background()); err != nil {
-			return err
+	}
+	for _, step := range r.program.Steps {
+		if isHistory(step) {
+			if err = r.writeHistory(step); err != nil {
+				return err
+			}
 		}
 	}
 	r.earlier, err = r.client.GetTimestamp(context.Background())
@@ -155,10 +169,17 @@ func (r *run) prepare() (err error) {
 
 // start starts a step, and returns a channel that is closed when the next step need not wait for it any more.
 func (r *run) start(i int, step Step) <-chan struct{} {
-	out := &r.outcomes[i]
+	out := &Outcome{}
+	publish := func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.outcomes[i] = *out
+	}
 	timed := func(call func() error) func() {
 		return func() {
 			out.Began = int64(time.Since(r.began))
+			publish()
+			defer publish()
 			out.Status = "ok"
 			if err := call(); err != nil {
 				out.Error = r.describe(err)
@@ -172,6 +193,9 @@ func (r *run) start(i int, step Step) <-chan struct{} {
 	if slices.Contains([]string{"split", "merge", "change-leader"}, step.Call) {
 		timed(func() error { return r.order(step) })()
 		return r.after(nil, func() {})
+	}
+	if isHistory(step) {
+		return r.after(nil, timed(func() error { return nil })) // prepare has written it
 	}
 	if step.Txn == 0 {
 		return r.after(nil, timed(func() error { return r.readAlone(step, out) }))

@@ -13,7 +13,7 @@ import (
 const attempts = 10
 
 // Show is the main function of a finding's program. It runs the program until its outcomes are like those that were
-// found, and then exits with 1. The steps with the numbers in `wrong` show the anomaly.
+// found, and then exits with 1. The steps with the numbers in `wrong` show the anomaly; a crash has none.
 func Show(program Program, ownCluster bool, found []Outcome, wrong []int) {
 	check := func(err error) {
 		if err != nil {
@@ -27,7 +27,13 @@ func Show(program Program, ownCluster bool, found []Outcome, wrong []int) {
 	log.SetLevel(zapcore.FatalLevel)
 	in, err := Connect(strings.Split(os.Args[1], ","), "qq/finding/", ownCluster)
 	check(err)
-	steps := append(slices.Clone(program.Steps), Step{Call: "batch-get", Keys: allKeys})
+	steps := program.withClosing()
+	if len(wrong) == 0 {
+		fmt.Println("This program has crashed a server. It cannot see that itself: look at the logs of the servers.")
+		_, err = in.Run(program)
+		check(err)
+		os.Exit(3)
+	}
 	for attempt := 1; attempt <= attempts; attempt++ {
 		outcomes, err := in.Run(program)
 		check(err)
@@ -69,7 +75,7 @@ func alike(steps []Step, one, other []Outcome, wrong []int) bool {
 				return false
 			}
 		}
-		if one[i].Status != other[i].Status || !slices.Equal(one[i].Values, other[i].Values) {
+		if one[i].Status != other[i].Status || one[i].Stuck != other[i].Stuck || !slices.Equal(one[i].Values, other[i].Values) {
 			return false
 		}
 	}

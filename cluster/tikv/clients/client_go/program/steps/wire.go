@@ -1,7 +1,6 @@
 package steps
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -47,6 +46,8 @@ type faults struct {
 	waiting  []fault
 	released chan struct{}
 	lost     int
+	sent     int
+	accepted []sentRequest
 	unsent   *unsentRequest // nil until the transaction is abandoned
 }
 
@@ -89,6 +90,12 @@ func (f *faults) lostAnswers() int {
 	return f.lost
 }
 
+func (f *faults) sentRequests() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.sent
+}
+
 // apply applies the transaction's faults to a request, and shortens its locks. It returns a channel to wait for if the
 // request is held, whether to discard the answer, and errAbandoned if the request must not be sent.
 func (f *faults) apply(req *tikvrpc.Request, info RequestInfo) (held <-chan struct{}, isLost bool, _ error) {
@@ -96,9 +103,7 @@ func (f *faults) apply(req *tikvrpc.Request, info RequestInfo) (held <-chan stru
 	defer f.mu.Unlock()
 	find := func(call string) int {
 		return slices.IndexFunc(f.waiting, func(each fault) bool {
-			isAimedAt := func(key []byte) bool { return bytes.Equal(key, each.keys[0]) }
-			hasKey := len(each.keys) == 0 || slices.ContainsFunc(info.Keys, isAimedAt)
-			return each.call == call && hasKey && (each.request == "" || each.request == info.Name)
+			return each.call == call && info.hasAll(each.keys) && (each.request == "" || each.request == info.Name)
 		})
 	}
 	if f.unsent == nil && find("abandon") >= 0 {
@@ -108,6 +113,7 @@ func (f *faults) apply(req *tikvrpc.Request, info RequestInfo) (held <-chan stru
 	if f.unsent != nil {
 		return nil, false, errAbandoned
 	}
+	f.sent++
 	ms := uint64(time.Since(f.began).Milliseconds()) + lifetimeMS
 	if find("short-lifetime") >= 0 {
 		ms = 1 // 0 would mean that the lock is gone
@@ -150,7 +156,7 @@ func (w *wire) follow(startTS uint64, f *faults) {
 // SendRequest implements tikv.Client. client-go calls it once for each attempt.
 func (w *wire) SendRequest(
 	ctx context.Context, store string, req *tikvrpc.Request, timeout time.Duration,
-) (_ *tikvrpc.Response, err error) {
+) (resp *tikvrpc.Response, err error) {
 	var held <-chan struct{}
 	var isLost bool
 	info := requestNames.Decode(req)
@@ -159,6 +165,11 @@ func (w *wire) SendRequest(
 		if held, isLost, err = f.(*faults).apply(req, info); err != nil {
 			return nil, err
 		}
+		defer func() {
+			if err == nil && info.Is("lock", "prewrite", "decision") {
+				f.(*faults).remember(store, req, resp)
+			}
+		}()
 	}
 	if held != nil {
 		select {
@@ -167,6 +178,13 @@ func (w *wire) SendRequest(
 			return nil, ctx.Err()
 		}
 	}
+	return w.sendCounted(ctx, store, req, timeout, isLost)
+}
+
+// sendCounted sends a request as part of the current step's traffic. With `isLost`, it discards the answer.
+func (w *wire) sendCounted(
+	ctx context.Context, store string, req *tikvrpc.Request, timeout time.Duration, isLost bool,
+) (*tikvrpc.Response, error) {
 	now := w.traffic.Load()
 	now.underWay.Add(1)
 	defer now.underWay.Add(-1)

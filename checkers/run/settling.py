@@ -1,0 +1,57 @@
+"""Judges the operation ``settle``, in which the harness waits for regions and locks to come to rest after the faults.
+
+A replica or a merge may only be slow, so it leaves the run unknown. A lock that stays contradicts a store's answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from quorumquake.checkers.invariants import Finding, Undecided
+from quorumquake.harness.core.op import SETTLE, Op
+from quorumquake.harness.core.settling import SettleResult
+from quorumquake.harness.core.text import count
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.history import History
+
+NAME: Final = "settling"
+MOST_NAMED: Final = 3  # in the verdict; the history has all
+
+
+def _read_settle(history: History) -> tuple[Op, Op, SettleResult]:
+    """Return the invocation, the completion and the result of ``settle``. Raise Undecided if there is no result."""
+    entries = [op for op in history.nemesis_ops() if op.f == SETTLE]
+    if len(entries) < 2:
+        raise Undecided("the run ended while it waited for regions and locks to settle")
+    try:
+        return entries[0], entries[-1], msgspec.convert(entries[-1].value, SettleResult)
+    except msgspec.ValidationError as error:
+        raise Undecided(f"the wait for regions and locks has no result: {entries[-1].error or error}") from None
+
+
+def find_stuck_locks(history: History) -> Iterator[Finding]:
+    """Yield a finding for each lock that resolves do not remove. Raise Undecided if anything else has not settled."""
+    invocation, completion, result = _read_settle(history)
+    for each in result.survivors:
+        if each.is_stuck:
+            resolves = f"{each.resolves} acknowledged resolves in {each.for_ms / 1000:.0f} s"
+            yield "surviving-lock", [completion.index], f"{each.lock} has survived {resolves}"
+    if result.unsettled:
+        named = result.unsettled[:MOST_NAMED]
+        if more := len(result.unsettled) - len(named):
+            named.append(f"and {more} more")
+        waited_s = (completion.time - invocation.time) / SECOND
+        raise Undecided(f"the healed cluster did not settle in {waited_s:.0f} s: {'; '.join(named)}")
+
+
+def describe_settling(history: History) -> str:
+    """Return half a sentence with the numbers of regions, replicas and locks that ``settle`` has verified."""
+    _, _, result = _read_settle(history)
+    replicas = "the stores do not reveal their replicas and merges"
+    if result.replicas:
+        replicas = f"{count(result.replicas, 'replica')} caught up"
+    locks = f"{count(result.resolved, 'lock')} resolved, {result.alive} not expired"
+    return f"{count(result.regions, 'region')} took a write, {replicas}; {locks}"

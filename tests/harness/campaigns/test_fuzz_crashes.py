@@ -1,0 +1,106 @@
+"""The whole command ``fuzz`` on servers that crash. A script stands for client-go, and a file for a server's log."""
+
+import asyncio
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from quorumquake.harness.campaigns.fuzz import command, crashes, search, watched
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.reports.fuzz import fuzz_text
+from tests.support.programs import program_of
+
+# A delete crashes the server, and then never returns. The "address of PD" is the file that records the crash.
+CLIENT = """
+import json, sys
+for line in sys.stdin:
+    steps = json.loads(line)["steps"]
+    if any(step["call"] == "delete" for step in steps):
+        open(sys.argv[-1], "w").close()
+        sys.stdin.read()
+    print(json.dumps([{"status": "ok", "began": 1, "ended": 2}] * (len(steps) + 1)), flush=True)
+"""
+PANIC = ServerExit(1, "kv1", 1, "crash", ["[FATAL] no deletes"])
+PROGRAMS = [program_of("1 put a"), program_of("1 put a; 2 put c; 2 delete c"), program_of("1 put c")]
+
+
+class CrashingCluster:
+    run = staticmethod(asyncio.run)
+    is_up = False
+
+    def __init__(self, log):
+        self.pd_addresses = (str(log),)
+
+    async def start(self, *_):
+        self.is_up = True
+
+    async def stop(self):
+        self.is_up = False
+
+    async def find_exits(self, _origin_ns):
+        return [PANIC] if await asyncio.to_thread(Path(self.pd_addresses[0]).exists) else []
+
+    async def save_logs(self, _folder):
+        pass
+
+
+@pytest.fixture
+def clusters(tmp_path, monkeypatch):
+    made = []
+
+    def make(_spec):
+        assert not any(each.is_up for each in made)
+        made.append(CrashingCluster(tmp_path / f"crash-{len(made)}"))
+        return made[-1]
+
+    client = tmp_path / "client"
+    client.write_text(f"#!{sys.executable} -S{CLIENT}")
+    client.chmod(0o755)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(command, "make_cluster", make)
+    monkeypatch.setattr(command, "build_program", lambda _: client)
+    monkeypatch.setattr(command, "announce_notes", lambda _: None)
+    monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.interpreter.go_environment", lambda _: None)
+    for method in ("_choose_steps", "_resolve_locks"):
+        monkeypatch.setattr(command._FuzzSession, method, lambda *_: asyncio.sleep(0))
+    monkeypatch.setattr(search, "draw_programs", lambda *_: PROGRAMS)
+    monkeypatch.setattr(crashes, "_EXIT_S", 0)
+    monkeypatch.setattr(watched, "_LOOK_EVERY_S", 0.01)
+    return made
+
+
+@pytest.mark.long
+def test_a_crash_is_shrunk_on_new_clusters_and_a_known_one_is_not_valid(clusters, tmp_path):
+    result = command.run_fuzz(None, {"concurrency": 2})
+    (finding,) = result.findings
+    assert (finding.signature, finding.shown) == ("server-crash in program by TiKV [delete]", crashes.REPETITIONS)
+    assert result.exit_code == ExitCode.ANOMALY
+    assert "no deletes" in fuzz_text(result)
+    assert len(json.loads(Path(finding.folder, "program.json").read_text())["steps"]) == 1
+    assert not any(each.is_up for each in clusters)
+
+    entry = Path(finding.folder, "known.toml").read_text().replace('link = ""', 'link = "x"')
+    (tmp_path / "known.toml").write_text(entry.replace('""', "2999-01-01"))
+    result = command.run_fuzz(None, {"concurrency": 2, "known": "known.toml"})
+    assert (result.exit_code, "known crash" in result.headline) == (ExitCode.UNKNOWN, True)
+
+
+@pytest.mark.parametrize("cluster", ["pd://127.0.0.1:2379", "docker:kept"])
+def test_a_cluster_that_stays_is_not_crashed_again(clusters, cluster):
+    result = command.run_fuzz(None, {"concurrency": 1, "cluster": cluster})
+    assert (result.exit_code, result.findings, len(clusters)) == (ExitCode.ANOMALY, [], 1)
+
+
+def test_a_program_with_another_panic_does_not_explain_a_crash():
+    other = ServerExit(1, "kv1", 1, "crash", ["[FATAL] no puts"])
+    assert crashes.shrink_crash(PANIC, PROGRAMS, lambda _: [other], lambda: False) is None
+
+
+def test_an_interruption_keeps_the_program_that_has_crashed():
+    ran = []
+    finding = crashes.shrink_crash(PANIC, PROGRAMS[1:], lambda each: ran.append(each) or [PANIC], lambda: bool(ran))
+    assert ran == [finding.trace.program] == [PROGRAMS[1]]
+    assert finding.partly_shrunk
