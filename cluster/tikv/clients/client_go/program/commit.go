@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -32,6 +33,9 @@ func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
 		if done.Pipelined {
 			answer.mode = "pipelined"
 		}
+		if primary := t.witness.onePhasePrimary(); primary != nil && answer.mode == "2pc" {
+			return t.correctCommitTS(primary, answer)
+		}
 		return nil
 	case t.witness.faultPlan.isAbandoned.Load(): // a crashed client would report no error, so only the witness decides
 		if t.witness.mayHaveCommitted() {
@@ -47,6 +51,22 @@ func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
 		answer.metLock = t.witness.metLock()
 		return err
 	}
+}
+
+// correctCommitTS replaces the commit_ts in a reply by that of the commit record on the primary key.
+//
+// A one-phase prewrite may commit without an answer. If its region then splits, client-go repeats it in two phases,
+// and reports their timestamp, which TiKV has ignored (docs/findings.md). The checkers would blame TiKV for it.
+func (t *txn) correctCommitTS(primary []byte, answer *reply) error {
+	status, err := t.connection.GetLockResolver().GetTxnStatus(answer.startTS, 0, primary)
+	if err != nil {
+		return &undetermined{fmt.Errorf("the commit succeeded, but its timestamp is unknown: %w", err)}
+	}
+	// If TiKV denies the commit that it has acknowledged, the reply stays, so that the checkers see the loss.
+	if status.IsCommitted() && status.CommitTS() < answer.commitTS {
+		answer.commitTS, answer.mode = status.CommitTS(), "1pc"
+	}
+	return nil
 }
 
 // commitWithin calls Commit with a deadline of `percent` of the usual duration of a commit; 0: without one.

@@ -95,7 +95,7 @@ func isSilent(ctx context.Context) (*kvrpcpb.CommitResponse, error) {
 }
 
 // beginAt begins a transaction of the real client-go, all of whose requests go to this store.
-func beginAt(t *testing.T, store *committer, flags int) *txn {
+func beginAt(t *testing.T, store tikvpb.TikvServer, flags int) *txn {
 	cluster, _ := startCluster(t, false)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

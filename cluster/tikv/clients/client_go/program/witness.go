@@ -168,6 +168,18 @@ func isRefusal(err *errorpb.Error) bool {
 		err.MaxTimestampNotSynced != nil || (busy != nil && !strings.Contains(busy.Reason, "deadline"))
 }
 
+// onePhasePrimary returns the primary key if a one-phase prewrite may have committed the transaction, and else nil.
+func (w *witness) onePhasePrimary() []byte {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, each := range w.commits {
+		if prewrite, ok := each.(*kvrpcpb.PrewriteRequest); ok && prewrite.TryOnePc {
+			return prewrite.PrimaryLock
+		}
+	}
+	return nil
+}
+
 // mayHaveCommitted reports whether the requests so far can have committed the transaction, now or later:
 //
 //   - A commit of the primary key commits it, and so does a one-phase prewrite.
