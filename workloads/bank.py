@@ -32,7 +32,7 @@ from quorumquake.workloads.parts.bank_client import BankClient, open_accounts
 from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec, initial_record
 from quorumquake.workloads.parts.base import read_share
 from quorumquake.workloads.parts.epochs import InEpochs
-from quorumquake.workloads.parts.hot_account import HotAccount
+from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, HotAccount
 from quorumquake.workloads.parts.modes import PLAIN
 from quorumquake.workloads.parts.readback import ReadbackGenerator
 
@@ -79,8 +79,10 @@ class Bank(InEpochs):
         self._vias = VIAS_BY_SCANS[self.options.get("scans", "forward")]
         self._temporary = TemporaryAccounts(temporary)
         longest_run = self.options.get("lock_runs", 0)
-        if longest_run and permanent < 3:
-            raise UsageError(f"lock_runs reserves one account, so accounts must be at least 3, not {permanent}")
+        if longest_run and permanent < FEWEST_ACCOUNTS:
+            raise UsageError(
+                f"lock_runs reserves one account, so accounts must be at least {FEWEST_ACCOUNTS}, not {permanent}"
+            )
         self._ordinary = permanent - 1 if longest_run else permanent  # the accounts that any transfer may use
         self._hot = HotAccount(self._ordinary, longest_run) if longest_run else None
 

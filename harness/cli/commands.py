@@ -92,7 +92,13 @@ def run(
             _refuse_together(typed, seeds=seeds, repeat=repeat, dry_run=dry_run, save_scenario=save_scenario)
             _announce_load(spec)
             _forecast_memory(spec)
-            return run_many(spec, seeds, repeat or 1, output_format, junit)
+            if spec.docker and scenario is None:  # the seed can decide options of new servers, such as Raft's tick
+                seeded = [
+                    _scenario_or_workload(None, workload, typed | {"seed": seed}, file).spec for seed in seeds or ()
+                ]
+            else:
+                seeded = [dataclasses.replace(spec, seed=seed) for seed in seeds or ()]
+            return run_many(spec, seeded, repeat or 1, output_format, junit)
         if junit:
             raise UsageError("--junit needs --seeds or --repeat")
         plan = plan_run(spec)

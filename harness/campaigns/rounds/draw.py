@@ -18,6 +18,7 @@ from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.rng import Stream, Streams, by_weight
 from quorumquake.nemesis.registry import CHURN, FAILPOINTS, NEMESES, RAFT
+from quorumquake.workloads.parts.hot_account import LONG_RUN
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 Choices = Mapping[str, Sequence[Any]]  # the values of each option; a repeated value is drawn more often
@@ -40,6 +41,7 @@ OF_WORKLOADS: Final[Mapping[str, Choices]] = {
     "bank": {
         "accounts": (20, 40),  # with fewer, one delayed request stops all clients
         "scans": ("forward", "both", "reverse"),
+        "lock_runs": (0, LONG_RUN),
     },
 }
 
