@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
+from statistics import median
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -33,12 +34,8 @@ from quorumquake.harness.workers.sequencer import sequenced
 from tests.harness.history.histories import assert_complete
 from tests.harness.workers.badly_behaved import BadlyBehaved, Refusing, Unprepared
 
-DEADLINE_NS = 400 * MILLISECOND
-
-
-@pytest.fixture(autouse=True)
-def impatient(monkeypatch):
-    monkeypatch.setattr(worker_pool, "MARGIN_S", 0.6)
+DEADLINE_NS = 30 * SECOND
+SHORT_NS = 400 * MILLISECOND  # the deadline in tests that wait for it
 
 
 @contextlib.asynccontextmanager
@@ -128,7 +125,8 @@ def test_an_operation_has_the_times_of_its_call(tmp_path):
     _, ops = run(tmp_path, gen.limit(gen.repeat("nap", 0.02), 20))
     assert {op.type for op in ops} == {INVOKE, OK}
     began = {op.process: op for op in ops if op.type == INVOKE}
-    offsets = []
+    offsets = {process: [] for process in began}
+    overheads = []
     open_: dict[int, int] = {}
     for op in ops:
         if op.type == INVOKE:
@@ -136,15 +134,19 @@ def test_an_operation_has_the_times_of_its_call(tmp_path):
             continue
         inside = op.value[1] - op.value[0]
         outside = op.time - open_[op.process]
-        assert inside <= outside < inside + 20 * MILLISECOND
-        offsets.append(op.value[0] - open_[op.process])
+        assert inside <= outside
+        overheads.append(outside - inside)
+        offsets[op.process].append(op.value[0] - open_[op.process])
     assert len(began) == 3
-    assert max(offsets) - min(offsets) < 20 * MILLISECOND  # one clock for all
+    # A busy machine may preempt any single call between two readings of the clock.
+    assert median(overheads) < 20 * MILLISECOND
+    usual = [median(each) for each in offsets.values()]
+    assert max(usual) - min(usual) < 20 * MILLISECOND  # one clock for all
 
 
 def test_errors_have_the_same_outcomes_as_in_the_harness(tmp_path):
     steps = [("conflict", 1), ("panic", 2), ("hold", 3), ("too_much", 4), ("echo", [None, {"a": "\u2028"}])]
-    outcome, ops = run(tmp_path, script(*steps))
+    outcome, ops = run(tmp_path, script(*steps), deadline_ns=SHORT_NS)
     assert ends(ops) == [
         ("conflict", FAIL, "write-conflict"),
         ("panic", INFO, "Panic"),
@@ -160,7 +162,7 @@ def test_errors_have_the_same_outcomes_as_in_the_harness(tmp_path):
 @pytest.mark.parametrize(("f", "word"), [("leave", "worker-died"), ("block", "worker-hung"), ("freeze", "worker-hung")])
 def test_a_dead_client_process_is_replaced(tmp_path, f, word):
     steps = [("pid", None), (f, None), ("pid", None), ("pid", None)]
-    _, ops = run(tmp_path, script(*steps), concurrency=1)
+    _, ops = run(tmp_path, script(*steps), concurrency=1, deadline_ns=SHORT_NS)
     assert ends(ops) == [("pid", OK, None), (f, INFO, word), ("pid", OK, None), ("pid", OK, None)]
     before, after, again = (op.value for op in ops if op.f == "pid" and op.type == OK)
     assert before != after == again
@@ -185,21 +187,24 @@ def test_a_stopped_run_keeps_partial_results(tmp_path):
 
 
 @pytest.mark.long
-def test_a_client_process_is_killed_in_the_middle_of_a_commit(tmp_path):
+def test_a_client_process_is_killed_in_the_middle_of_a_commit(tmp_path, monkeypatch):
+    monkeypatch.setattr(worker_pool, "COMMIT_S", 30)
+    monkeypatch.setattr(worker_pool, "GONE_S", 30)
     evidence = []
 
     async def kill(pool: WorkerPool) -> None:
-        await asyncio.sleep(0.3)
         evidence.append(await pool.kill())
         evidence.append(list(pids(pool)))
 
-    _, ops = run(tmp_path, gen.limit(gen.repeat("commit", 0.05), 60), concurrency=6, during=kill)
+    # The pool waits for a commit during the naps. The slow commits leave it 2 s for the kill.
+    steps = [gen.limit(gen.repeat(f, seconds), 6) for f, seconds in (("nap", 0.05), ("commit", 2), ("commit", 0))]
+    _, ops = run(tmp_path, gen.phases(*steps), concurrency=6, during=kill)
     shown, processes = evidence
     assert shown.verified
     killed = [op for op in ops if op.error == "client-killed"]
     assert {op.process for op in killed} == set(shown.measured["open"])
     assert shown.measured["process"] in shown.measured["open"]
-    assert 0 <= shown.measured["into_commit_us"] < 50_000
+    assert 0 <= shown.measured["into_commit_us"] < 2_000_000
     assert shown.measured["gone"]
     assert shown.measured["pid"] not in processes
     assert {op.type for op in ops if op not in killed} <= {INVOKE, OK}
@@ -208,7 +213,7 @@ def test_a_client_process_is_killed_in_the_middle_of_a_commit(tmp_path):
 @pytest.mark.long
 def test_a_logical_process_that_outlives_its_client_process_writes_under_new_names(tmp_path):
     steps = [gen.limit(gen.repeat(f, None), count) for f, count in (("suffix", 20), ("leave", 1), ("suffix", 20))]
-    _, ops = run(tmp_path, gen.phases(*steps), concurrency=2, deadline_ns=10 * SECOND)
+    _, ops = run(tmp_path, gen.phases(*steps), concurrency=2)
     left = next(op for op in ops if op.f == "leave")
     before, after = ({op.value for op in part if op.type == OK} for part in (ops[: left.index], ops[left.index :]))
     assert len(before) == len(after) == 1
@@ -289,10 +294,12 @@ def test_losing_a_connection_does_not_wait_for_the_process():
 
 
 @pytest.mark.long
-def test_a_paused_harness_does_not_report_timeouts(tmp_path):
+def test_a_paused_harness_does_not_report_timeouts(tmp_path, monkeypatch):
+    monkeypatch.setattr(worker_pool, "MARGIN_S", 0.5)  # with the deadline, it must be shorter than the pause
+
     async def stall(_pool: WorkerPool) -> None:
         await asyncio.sleep(0.2)
         time.sleep(2.5)  # noqa: ASYNC251 (as a machine that was suspended)
 
-    _, ops = run(tmp_path, gen.limit(gen.repeat("nap", 0.3), 6), during=stall)
+    _, ops = run(tmp_path, gen.limit(gen.repeat("nap", 0.3), 6), deadline_ns=1500 * MILLISECOND, during=stall)
     assert {op.type for op in ops} == {INVOKE, OK}
