@@ -177,10 +177,11 @@ def test_a_limited_rate_is_verified_and_effective(lab, networks):
     assert evidence.measured["kbit"] == 4_000
     assert asyncio.run(networks.residue()) == ["n1 sends through tbf, 4000 kbit/s at most"]
     assert 2_000 < kbit_of(lab, "n1", "n2", 400_000) < 5_000
-    assert kbit_of(lab, "n2", "n1", 400_000) > 10_000  # it limits only what leaves the node
+    # Without a limit, the transfer must be large, or a short wait for a processor would look like one.
+    assert kbit_of(lab, "n2", "n1", 8_000_000) > 10_000  # it limits only what leaves the node
     assert asyncio.run(networks.degrade(["n1"], Degradation(kbit=9_000))).measured["kbit"] == 9_000
     assert asyncio.run(networks.degrade(["n1"], Degradation())).verified
-    assert kbit_of(lab, "n1", "n2", 400_000) > 20_000
+    assert kbit_of(lab, "n1", "n2", 8_000_000) > 20_000
     assert asyncio.run(networks.residue()) == []
 
 
