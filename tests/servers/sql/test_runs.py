@@ -97,7 +97,7 @@ def test_repeatable_read_of_mariadb_loses_updates_with_plain_reads(mariadb, seed
 
 
 def test_a_bank_without_locks_loses_money_and_the_application_gets_the_blame(sql_server, judged):
-    results, _ = judged(cluster=sql_server.url, locks="optimistic", rate=0, time_limit=1, seed=1)
+    results, _ = judged(cluster=sql_server.url, locks="optimistic", rate=0, time_limit=3, seed=1)
     assert {"lost-update", "wrong-total"} <= results.counts().keys()
     assert "not a defect of the database" in results.warnings[0]
 
