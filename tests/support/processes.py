@@ -1,4 +1,4 @@
-"""Whether processes have ended or stand still. A zombie has ended, too."""
+"""Whether processes have ended, stand still or handle a signal. A zombie has ended, too."""
 
 import time
 from pathlib import Path
@@ -19,6 +19,12 @@ def has_ended(pid: int) -> bool:
 def stands_still(pid: int) -> bool:
     """Whether SIGSTOP has reached every thread that is left."""
     return all(_state(thread) in "TZ" for thread in Path(f"/proc/{pid}/task").glob("*"))
+
+
+def handles(pid: int, number: int) -> bool:
+    """Whether a process has installed a handler for this signal."""
+    mask = Path(f"/proc/{pid}/status").read_text().partition("SigCgt:")[2].split()[0]
+    return bool(int(mask, 16) >> (number - 1) & 1)
 
 
 def ends_within(seconds: float, pid: int) -> bool:

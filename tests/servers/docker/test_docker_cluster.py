@@ -23,6 +23,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from tests.support.docker.shell import OTHER_SUBNET, SMALL, SMALLEST, SUBNET, cleaning
+from tests.support.processes import handles
 
 pytestmark = pytest.mark.long
 
@@ -117,9 +118,16 @@ def test_missing_images_and_used_names_and_subnets_are_errors(shell):
     assert shell.run("cluster", "status", "first").returncode == ExitCode.USAGE
 
 
+def wait_until(condition, process):
+    while not condition():
+        assert process.poll() is None, process.communicate()
+        time.sleep(0.1)
+
+
 @pytest.mark.parametrize("after_s", [0.7, 3.0, 18.0])
 def test_an_interrupted_run_leaves_nothing_behind(shell, after_s):
     process = shell.start("run", "bank", "--cluster", "docker", "--time-limit", "60", *SMALLEST, *shell.images)
+    wait_until(lambda: handles(process.pid, signal.SIGTERM), process)  # before `main`, Python itself answers Ctrl-C
     time.sleep(after_s)
     process.send_signal(signal.SIGINT)
     _, err = process.communicate(timeout=300)
@@ -129,9 +137,12 @@ def test_an_interrupted_run_leaves_nothing_behind(shell, after_s):
 
 
 def wait_for_a_fault(shell, process):
-    while not any(journal.stat().st_size for journal in shell.folder.glob("runs/bank/*/journal.jsonl")):
-        assert process.poll() is None, process.communicate()
-        time.sleep(0.1)
+    wait_until(lambda: any(file.stat().st_size for file in shell.folder.glob("runs/bank/*/journal.jsonl")), process)
+
+
+def is_locked(cluster):
+    """Whether a process holds the socket of ``lock_cluster``. An attempt to take it could make that process fail."""
+    return f" @quorumquake/{cluster}\n".encode() in Path("/proc/net/unix").read_bytes()
 
 
 @pytest.mark.parametrize("more", [(), ("--seeds", "1-3")])
@@ -164,6 +175,7 @@ def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
         if number == 0:  # at least this one is killed among its faults
             wait_for_a_fault(shell, process)
         time.sleep(chance.uniform(6, 15))
+        wait_until(lambda: is_locked("kept"), process)  # otherwise the next command would remove the cluster
         down = shell.run("cluster", "down", "kept")
         assert (down.returncode, "another run uses" in down.stderr) == (ExitCode.ENVIRONMENT, True)
         clients = descendants(process.pid)
