@@ -73,9 +73,11 @@ def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
 
 @pytest.mark.parametrize("bug", ["none", "application:move-by-hand"])
 def test_replicas_stay_in_their_zones_unless_somebody_moves_them_by_hand(shell, bug):
+    # One write in 100 moves a replica. This seed has several such writes early, so even a slow run reaches them.
     done = shell.run_with_retries(
         "run", "placement", "--cluster", "docker", "--kv", "4", "--time-limit", "25", "--nemesis", "none",
-        *(() if bug == "none" else ("--bug", bug)), "--client-anomalies", "ignore", *SMALLEST, *shell.images,
+        "--seed", "18", *(() if bug == "none" else ("--bug", bug)), "--client-anomalies", "ignore",
+        *SMALLEST, *shell.images,
     )  # fmt: skip
     assert done.returncode == (ExitCode.VALID if bug == "none" else ExitCode.ANOMALY), done.stdout + done.stderr
     assert ("misplaced replica" in done.stdout) is (bug != "none")
