@@ -1,5 +1,6 @@
 """How many examples a property gets: a tenth of its number, and half of it in ``make test-long``."""
 
+import contextlib
 import os
 
 from hypothesis import HealthCheck, settings
@@ -10,6 +11,13 @@ SEEDS = int(os.environ.get("QUORUMQUAKE_SEEDS", "1"))  # multiplies the seeds an
 _STEADY = settings(deadline=None, derandomize=True, database=None, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("quick", _STEADY, max_examples=10)
 settings.register_profile("long", _STEADY, max_examples=50 * SEEDS)
+
+# Hypothesis also draws the literals of our imported modules, so the examples would depend on the tests that a worker
+# has run before. It has no setting against that. Its lowest version draws no literals.
+with contextlib.suppress(ImportError):
+    from hypothesis.internal.conjecture import providers
+
+    providers.is_local_module_file = lambda _path: False
 
 
 def examples(number):
