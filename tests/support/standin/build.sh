@@ -47,6 +47,7 @@ sed -i 's|peerState := rw.getPeerState(|if rw.pr.get(msg.RegionID) == nil { cont
 sed -i 's|y.Assert(res.destroyPeerID == d.peerID())|if res.destroyPeerID != d.peerID() { return }|' "$raftstore/fsm_peer.go"
 sed -i 's|if d.peer.PostApply(|d.hasReady = true; &|' "$raftstore/fsm_peer.go"
 sed -i 's|iter := r.getReverseIter()|r.txn.SetReadTS(startTS); &|' "$out/library/tikv/dbreader/db_reader.go"
+sed -i 's|\(Action_LockNotExistRollback, nil}\), nil|\1, err|' "$out/library/tikv/mvcc.go"
 echo "module $library" >"$out/library/go.mod" # it has none
 cp go.mod "$out/store.mod"
 cp go.sum "$out/store.sum"
