@@ -1,0 +1,146 @@
+"""The entries of ``feed.jsonl``: what TiKV's change feed sent, and what the clients wrote and read meanwhile.
+
+The subscriber and all clients append to this one file, so its order is the order in time. It describes bytes in the
+store, and not operations, so one checker serves all workloads and all epochs.
+
+A key is the text of ``key_text``, and a range is ``start <= key < end``. A value is the text of ``brief``.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Final, Literal
+
+import msgspec
+
+END: Final = "\u0100"  # follows every key
+ABSENT: Final = ""  # the value of a key that is deleted or was never written; TiKV stores no empty values for us
+HEAD: Final = 32  # bytes of a value that stay readable
+
+_READABLE: Final = bytes(byte if byte in range(32, 127) and byte != ord("\\") else ord(".") for byte in range(256))
+
+RowKind = Literal["prewrite", "commit", "rollback", "committed", "initialized"]
+
+
+def key_text(prefix: bytes, key: bytes) -> str:
+    """Return a key without the run's prefix, as a text that sorts like the bytes. A bound beyond it is cut to it."""
+    if key.startswith(prefix):
+        return key[len(prefix) :].decode("latin-1")
+    return "" if key < prefix else END
+
+
+def brief(value: bytes | None) -> str:
+    """Return the beginning of a value with a hash of all its bytes, or ``ABSENT``."""
+    if not value:
+        return ABSENT
+    head = value[:HEAD].translate(_READABLE).decode().replace('"', "'")
+    return f"{head}#{hashlib.blake2b(value, digest_size=6).hexdigest()}"
+
+
+class _Entry(msgspec.Struct, array_like=True, gc=False, tag=str.lower):
+    """One line of the file: a JSON array that begins with the name of its class in lower case."""
+
+
+# What the clients did.
+
+
+class Attempt(_Entry):
+    """A transaction is about to commit. Without an ``Outcome``, nobody knows whether it did."""
+
+    start_ts: int
+    writes: dict[str, str]
+    optional: list[str] = []  # keys that it inserted and then deleted, which a client need not send
+
+
+class Outcome(_Entry):
+    """A commit was acknowledged at ``commit_ts``; if that is 0, it has certainly failed."""
+
+    start_ts: int
+    commit_ts: int
+
+
+class Read(_Entry):
+    """A snapshot had these values, and no other keys in the range. A read of single keys has an empty range."""
+
+    ts: int
+    values: dict[str, str]
+    start: str = ""
+    end: str = ""
+
+
+class SafePoint(_Entry):
+    """Garbage collection may have reached ``ts``.
+
+    The run records its own safe points before it sets them. Where others may collect, it asks PD between receiving and
+    recording a snapshot or a row ``initialized``.
+    """
+
+    ts: int
+
+
+# What the subscriber did and received.
+
+
+class Began(_Entry):
+    """The copy starts from this snapshot of all keys. It precedes the operations and the subscriptions."""
+
+    ts: int
+    values: dict[str, str]
+    prefix: str
+
+
+class Opened(_Entry):
+    """A subscription asks one store for all commits above ``checkpoint`` in a range of one region."""
+
+    subscription: int  # unique in the run
+    start: str
+    end: str
+    checkpoint: int
+    region: int
+    store: str
+    is_late: bool = False  # it belongs to a subscriber that joins for a while, and the copy does not depend on it
+
+
+class Row(msgspec.Struct, array_like=True, gc=False):
+    """An event as TiKV sent it. A ``commit`` takes both values from its ``prewrite``."""
+
+    kind: RowKind
+    key: str = ""
+    start_ts: int = 0
+    commit_ts: int = 0
+    is_delete: bool = False
+    value: str = ABSENT
+    old_value: str = ABSENT
+
+
+class Received(_Entry):
+    """A subscription received rows, or else a resolved timestamp."""
+
+    subscription: int
+    number: int  # counts the messages of the subscription from 0, so that the checker notices a missing line
+    rows: list[Row]
+    resolved_ts: int = 0
+
+
+class Closed(_Entry):
+    """A subscription ended. ``reason`` is a short name, such as ``not-leader`` or ``dropped``."""
+
+    subscription: int
+    reason: str
+
+
+class Tick(_Entry):
+    """The time of the history, about once a second, with the newest timestamp that PD has given the subscriber."""
+
+    time_ns: int
+    ts: int
+    is_main_phase: bool
+
+
+class Stuck(_Entry):
+    """The subscriber gave up. The sentence, without a full stop, names the region and the lock, or the error."""
+
+    sentence: str
+
+
+Entry = Attempt | Outcome | Read | SafePoint | Began | Opened | Received | Closed | Tick | Stuck
