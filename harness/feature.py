@@ -63,6 +63,8 @@ class AddedFaults(NamedTuple):
 
     nemeses: tuple[str, ...] = ()  # besides those of ``all``; the run gets the ones that its cluster supports
     workload_options: Mapping[str, Any] = {}  # that suit these faults; they apply only if the user sets none of them
+    workload_defaults: Mapping[str, Any] = {}  # each of these applies unless the user sets it
+    tick_ms: int | None = None  # Raft's tick on new stores, unless the user sets it
 
 
 class StopMode(enum.Enum):

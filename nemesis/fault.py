@@ -123,6 +123,7 @@ class Fault(ABC):
             Such a fault keeps disruptive ones and its like waiting, and is dropped if it has waited too long itself.
         slows: whether a change of a region may take many seconds under it, although it is not disruptive.
         follows_tick: whether its ``fixed_times`` grow with Raft's tick; see ``Topology.scaled``.
+        percent_beside_all: the share of its ``fixed_times`` that it keeps when a feature adds it to ``all``.
         real_ms: how long a real cluster may need to inject it and to undo it. It starts only if there is time for that.
         recovery_ms: how long the cluster may recover before the next disruptive fault; the schedule draws one of
             these. Empty: the fault is not disruptive, because most operations succeed in spite of it.
@@ -144,6 +145,7 @@ class Fault(ABC):
     needs_calm: ClassVar[bool] = False
     slows: ClassVar[bool] = False
     follows_tick: ClassVar[bool] = False
+    percent_beside_all: ClassVar[int] = 100
     real_ms: ClassVar[int] = 5_000
     recovery_ms: ClassVar[tuple[int, ...]] = ()
     calm_ms: ClassVar[int] = 0

@@ -97,6 +97,7 @@ class DisturbedMessages(RaftFault, LastingFault):
     kind = "raft-messages"
     wording = ("fault of Raft messages", "faults of Raft messages")
     follows_tick = True
+    percent_beside_all = 40
     real_ms = 200
     parameters = (
         Parameter("action", choice("lose", "hold", "delay"), default="lose"),

@@ -56,6 +56,7 @@ class TriggeredHandOver(Triggered):
     )
     first_percent = 60
     every_ns = 15 * SECOND
+    percent_beside_all = 60
     holds_ms = (0, 50)
     lasts_ms = (200,)
 

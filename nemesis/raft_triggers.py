@@ -66,6 +66,7 @@ class Triggered(RaftFault, InstantFault):
     needs_majority = True
     slows = True
     follows_tick = True
+    percent_beside_all = 25
     real_ms = 4_000
     parameters = (
         Parameter("when", choice(*MESSAGE_NAMES), default="prepare-merge"),

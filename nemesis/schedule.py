@@ -263,6 +263,12 @@ def _need_ns(name: str, election_ns: int) -> int:
     return SLOW_NS.get(name, OUTAGE_NS) + election_ns if is_disruptive else 0
 
 
+def thinned(schedule: Schedule, stream: Stream) -> Schedule:
+    """Return the schedule with only ``percent_beside_all`` of the faults of each kind, so that clients succeed."""
+    kept = (fault for fault in schedule.faults if stream.chance(FAULTS[fault.kind].percent_beside_all, 100))
+    return Schedule.of(kept, schedule.limit_ns)
+
+
 def tightened(schedule: Schedule) -> Schedule:
     """Return the schedule adapted to a short run, so that each kind takes effect and the run ends on time.
 

@@ -146,14 +146,14 @@ def announce_notes(clusters: Iterable[Cluster]) -> None:
 
 
 def run_many(
-    spec: RunSpec, seeds: Sequence[int] | None, times: int, form: str | None, junit_file: Path | None
+    spec: RunSpec, seeded: Sequence[RunSpec], times: int, form: str | None, junit_file: Path | None
 ) -> ExitCode:
     """Carry out a run several times, print the outcomes, and return the worst exit code.
 
     Args:
         spec: the run.
-        seeds: one run is made for each seed.
-        times: the number of runs if there are no ``seeds``.
+        seeded: the same run with each seed of ``--seeds``.
+        times: the number of runs if ``seeded`` is empty.
         form: ``json`` prints JSON; anything else prints text.
         junit_file: where to write the outcomes as JUnit XML, if anywhere.
 
@@ -162,8 +162,8 @@ def run_many(
     """
     plan = plan_run(spec)  # a mistake in the options is reported once, not by every run
     announce_notes([plan.cluster])
-    if seeds:
-        specs = {f"{spec.workload}, seed {seed}": dataclasses.replace(spec, seed=seed) for seed in seeds}
+    if seeded:
+        specs = {f"{spec.workload}, seed {each.seed}": each for each in seeded}
     else:
         specs = {f"{spec.workload}, run {number + 1}": _repetition(spec, number) for number in range(times)}
     if client := used_client(spec):

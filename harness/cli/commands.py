@@ -92,7 +92,8 @@ def run(
             _refuse_together(typed, seeds=seeds, repeat=repeat, dry_run=dry_run, save_scenario=save_scenario)
             _announce_load(spec)
             _forecast_memory(spec)
-            return run_many(spec, seeds, repeat or 1, output_format, junit)
+            seeded = [_with_seed(spec, seed, typed, file, is_scenario=bool(scenario)) for seed in seeds or ()]
+            return run_many(spec, seeded, repeat or 1, output_format, junit)
         if junit:
             raise UsageError("--junit needs --seeds or --repeat")
         plan = plan_run(spec)
@@ -107,6 +108,16 @@ def run(
     if before.recorded is not None and not typed.keys() - {"out", "format"}:
         _compare_with_recorded(before.recorded, finished, spec)
     return finished.code
+
+
+def _with_seed(spec: RunSpec, seed: int, typed: dict[str, Any], file: dict[str, Any], *, is_scenario: bool) -> RunSpec:
+    """Return a run with another seed, given its options from the command line and from the TOML file.
+
+    A seed can decide options of new servers, such as Raft's tick, so their spec is made anew. A scenario keeps them.
+    """
+    if spec.docker is None or is_scenario:
+        return dataclasses.replace(spec, seed=seed)
+    return spec_of(spec.workload, typed | {"seed": seed}, file, may_choose_rate=True)
 
 
 def _print_plan(plan: Plan, command: str, output_format: str | None, save_scenario: Path | None) -> None:

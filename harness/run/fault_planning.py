@@ -20,7 +20,17 @@ from quorumquake.harness.run.clusters import (
 )
 from quorumquake.nemesis.blast_radius import narrow, require_allowed
 from quorumquake.nemesis.clock_faults import StaleLease
-from quorumquake.nemesis.registry import ALL, FAULTS, NEMESES, Selection, expand, names_of, select, why_unavailable
+from quorumquake.nemesis.registry import (
+    ALL,
+    FAULTS,
+    NEMESES,
+    RAFT,
+    Selection,
+    expand,
+    names_of,
+    select,
+    why_unavailable,
+)
 from quorumquake.nemesis.schedule import (
     ELECTION_NS,
     QUICK_ELECTION_NS,
@@ -30,6 +40,7 @@ from quorumquake.nemesis.schedule import (
     draw_schedule,
     short_run_calm_ns,
     shortest_limit_ns,
+    thinned,
     tightened,
 )
 from quorumquake.nemesis.situation import Topology
@@ -126,6 +137,8 @@ def make_schedule(
             elections=settings.elections,
             calm_end_ns=short_run_calm_ns(options.time_limit_ns) if choice.left_out else 0,
         )
+        if RAFT in choice.added:
+            schedule = thinned(schedule, streams("thinned"))
         schedule = tightened(schedule) if choice.left_out else schedule
         return schedule.with_parameters(StaleLease.kind, back_ms=round(options.lease_step_s * 1000))
     for fault in options.faults:

@@ -37,7 +37,7 @@ from quorumquake.harness.core.text import either
 from quorumquake.harness.core.traces import TRACEPARENT
 from quorumquake.harness.feature import AddedFaults
 from quorumquake.harness.features.catalogue import FEATURES
-from quorumquake.harness.run.asked import AskedRun, read_asked_run
+from quorumquake.harness.run.asked import read_asked_run
 from quorumquake.harness.run.auto_rate import ChosenLoad, choose_load
 from quorumquake.harness.run.clusters import (
     choose_session,
@@ -241,13 +241,14 @@ def spec_of(
         defaults.pop("rate", None)
     asked = read_asked_run(workload, typed, defaults | file)
 
-    added = AddedFaults()
-    if ALL in asked.options.nemesis and (nemesis_is_default or "nemesis" not in asked.given):
-        added = _added_by_features(asked)
-    options = dataclasses.replace(
-        asked.options, workload_options={**asked.options.workload_options, **added.workload_options}
-    )
-    faults = choose_faults(options, added.nemeses)
+    options = asked.options
+    added_nemeses: tuple[str, ...] = ()
+    if ALL in options.nemesis and (nemesis_is_default or "nemesis" not in asked.given):
+        for feature in FEATURES:
+            added = feature.added_faults(asked.options)
+            added_nemeses += added.nemeses
+            options = _suited_to(added, options, asked.given_to_workload)
+    faults = choose_faults(options, added_nemeses)
     load = ChosenLoad(options.rate, options.concurrency)
     if asked.has_auto_rate:
         load = choose_load(options, keeps_concurrency="concurrency" in asked.given)
@@ -260,13 +261,12 @@ def spec_of(
     )
 
 
-def _added_by_features(asked: AskedRun) -> AddedFaults:
-    """Collect the nemeses that the features add, and their options of the workload unless the user has set one."""
-    nemeses: list[str] = []
-    workload_options: dict[str, Any] = {}
-    for feature in FEATURES:
-        added = feature.added_faults(asked.options)
-        nemeses += added.nemeses
-        if asked.given_to_workload.isdisjoint(added.workload_options):
-            workload_options.update(added.workload_options)
-    return AddedFaults(tuple(nemeses), workload_options)
+def _suited_to(added: AddedFaults, options: RunOptions, given_to_workload: frozenset[str]) -> RunOptions:
+    """Return the options with the values that go with a feature's added faults. What the user has set stays."""
+    of_workload = {name: value for name, value in added.workload_defaults.items() if name not in given_to_workload}
+    if given_to_workload.isdisjoint(added.workload_options):
+        of_workload.update(added.workload_options)
+    servers = options.docker
+    if servers and not servers.tick_ms:
+        servers = dataclasses.replace(servers, tick_ms=added.tick_ms)
+    return dataclasses.replace(options, workload_options=options.workload_options | of_workload, docker=servers)

@@ -19,7 +19,9 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import observed
 from quorumquake.harness.core.interfaces import Generator, Workload
 from quorumquake.harness.core.op import COLLECT, NEMESIS, Op
+from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import either
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import AddedFaults, CheckCase, Feature, NemesisOps, Phase, Settings
 from quorumquake.harness.features.deep.padding import refuse_without_store
@@ -28,12 +30,15 @@ from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.nemesis.schedule_builder import ElectionTimes
 from quorumquake.workloads.parts.base import TxnWorkload
+from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, LONG_RUN
 from quorumquake.workloads.parts.modes import Modes
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
-ADDED: Final = ("requests", "aimed", "store-power-loss")  # to the nemeses of ``all``, in Docker
+ADDED: Final = ("requests", "aimed", "store-power-loss", "raft", "churn")  # to the nemeses of ``all``, in Docker
 # With 8 accounts, the clients mostly wait for each other's locks, and one delayed request stops them all.
 _WIDER_WORKLOADS: Final = {"bank": {"accounts": 40, "total": 4000}}
+_TICKS_MS: Final = (200, 200, 200, 600)  # a restart fits into the long one's lease, but its elections take much time
+_LONG_TICKS_FROM_NS: Final = 180 * SECOND  # a shorter run has no time for slow elections
 _MODES: Final = ("locks", "commit", "read-from")
 _LIMIT_LATENCY: Final = ("recovery",)  # these workloads hold the speed of the cluster against a limit
 # How long a leader must be away to lose its office for certain. An election begins after at most 20 ticks, which is
@@ -82,7 +87,8 @@ class Deep(Feature):
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
         if options.deep and options.cluster_choice.own_real_servers and not options.target:
-            return AddedFaults(ADDED, _WIDER_WORKLOADS.get(options.workload, {}))
+            wider = _WIDER_WORKLOADS.get(options.workload, {})
+            return AddedFaults(ADDED, wider, _more_operations(options), _draw_tick_ms(options))
         return AddedFaults()
 
     @staticmethod
@@ -157,6 +163,22 @@ class Deep(Feature):
         if self._keeps_settings:
             results.warnings.append("--deep left the settings and the stores of this running cluster as they were")
         return results
+
+
+def _more_operations(options: RunOptions) -> dict[str, Any]:
+    """Return the options that give the bank reverse scans, and a hot account if it can spare one."""
+    if options.workload != "bank":
+        return {}
+    if options.workload_options["accounts"] < FEWEST_ACCOUNTS:
+        return {"scans": "both"}
+    return {"scans": "both", "lock_runs": LONG_RUN}
+
+
+def _draw_tick_ms(options: RunOptions) -> int:
+    """Draw Raft's tick from the seed. A short run, or one that judges latency, gets the quick tick."""
+    if options.time_limit_ns < _LONG_TICKS_FROM_NS or options.workload in _LIMIT_LATENCY:
+        return QUICK_TICK_MS
+    return Streams(options.seed)("tick").choice(_TICKS_MS)
 
 
 def _has_collected(history: History) -> bool:
