@@ -278,6 +278,20 @@ _OF_DATA: Final = {
     "replicas-differ": Description("replicas", "Replicas differ",
         "A key has another value on another replica, at the same timestamp."),
 }  # fmt: skip
+_OF_FEED: Final = {
+    "feed-missing-write": Description("change-feed", "Write missing from the feed",
+        "The change feed resolved a timestamp before it had sent a write that committed up to there."),
+    "feed-phantom-write": Description("change-feed", "Uncommitted write in the feed",
+        "The change feed sent a write as committed that was rolled back or never written."),
+    "feed-wrong-write": Description("change-feed", "Wrong write in the feed",
+        "The change feed sent a write with another value or commit timestamp than it had."),
+    "feed-wrong-old-value": Description("change-feed", "Wrong old value in the feed",
+        "The change feed sent an old value that is not the version before the write."),
+    "feed-wrong-copy": Description("change-feed", "Copy differs from a snapshot",
+        "A copy that applied the change feed differs from what a read returned at the same timestamp."),
+    "feed-wrong-total": Description("change-feed", "Wrong total in the copy",
+        "A copy that applied the change feed up to a resolved timestamp has too much or too little money."),
+}  # fmt: skip
 _OF_PROGRAMS: Final = {
     "uncommitted-read": Description("fuzz", "Read of an uncommitted value",
         "A call returned a value that no transaction had committed."),
@@ -314,6 +328,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Description]]] = {
     "Sets, counters, queues, timestamps and locks": _OF_COLLECTIONS,
     "Payments": _OF_PAYMENTS,
     "Stored data": _OF_DATA,
+    "The change feed": _OF_FEED,
     "Programs of fuzz": _OF_PROGRAMS,
     "The cluster": _OF_CLUSTER,
 }

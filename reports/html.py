@@ -218,7 +218,8 @@ def _render(
     placed: dict[str, list[tuple[Section, Markup]]] = defaultdict(list)
     for section in sections:
         template = _environment().from_string('{% import "parts.html.j2" as parts %}' + section.template)
-        placed[section.place].append((section, Markup(template.render(section.values).rstrip())))  # noqa: S704 (escaped)
+        content = template.render({"seen": seen, **section.values})
+        placed[section.place].append((section, Markup(content.rstrip())))  # noqa: S704 (escaped)
     return render_page(
         "report",
         wording.headline(results),

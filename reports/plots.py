@@ -67,7 +67,7 @@ _STYLE: Final[dict[str, Any]] = {
 _WIDTH: Final = 10.4  # inches
 _LEFT, _RIGHT = 0.118, 0.985  # edges of the axes, as shares of the width
 _TOP, _BOTTOM = 0.3, 0.42  # room above and below the axes, in inches
-_ROW: Final = 0.26  # height of a fault, an account or a leader, in inches
+ROW: Final = 0.26  # height of a fault, an account or a leader, in inches
 
 _BUCKETS: Final = 160  # of a curve
 _SAMPLE: Final = 1_500  # points for ok operations
@@ -130,24 +130,31 @@ def performance_figure(done: Frame, faults: Sequence[InjectedFault], end: int, b
 
     ``done`` comes from ``statistics.completed``. The time axis runs from ``begin`` to ``end``, in ns.
     """
-    kinds: dict[str, list[InjectedFault]] = {}
-    for fault in faults:
-        kinds.setdefault(fault.kind, []).append(fault)
+    kinds = by_kind(faults)
 
     def draw(*axes: Any) -> None:
         if kinds:
-            _draw_faults(axes[0], kinds, end)
+            draw_faults(axes[0], kinds, end)
         _draw_latency(axes[-2], done)
         _draw_throughput(axes[-1], done, end, begin)
-        _share_time(axes, faults, end, begin, shade=axes[-2:])
+        share_time(axes, faults, end, begin, shade=axes[-2:])
 
     heights = [2.3, 1.5]  # of latency and throughput, in inches
     if kinds:
-        heights.insert(0, _ROW * len(kinds))
+        heights.insert(0, ROW * len(kinds))
     return figure_of("performance", "Faults, latency and throughput over the time of the run", heights, draw)
 
 
-def _draw_faults(axes: Any, kinds: Mapping[str, Sequence[InjectedFault]], length: int) -> None:
+def by_kind(faults: Sequence[InjectedFault]) -> dict[str, list[InjectedFault]]:
+    """Group faults by their kind."""
+    kinds: dict[str, list[InjectedFault]] = {}
+    for fault in faults:
+        kinds.setdefault(fault.kind, []).append(fault)
+    return kinds
+
+
+def draw_faults(axes: Any, kinds: Mapping[str, Sequence[InjectedFault]], length: int) -> None:
+    """Draw a row for each kind of fault, on a time axis of ``length`` ns."""
     axes.set_title("upgrade" if set(kinds) == {UPGRADE} else "faults and upgrade" if UPGRADE in kinds else "faults")
     _rows(axes, [_label(kind) for kind in kinds])
     for row, faults in enumerate(kinds.values()):
@@ -252,16 +259,17 @@ def balance_figure(
     """
 
     def draw(total: Any, accounts: Any) -> None:
-        _draw_total(total, balances.totals, expected)
+        draw_total(total, balances.totals, expected)
         _draw_accounts(accounts, balances.accounts)
-        _share_time((total, accounts), faults, end, begin, shade=(total, accounts))
+        share_time((total, accounts), faults, end, begin, shade=(total, accounts))
 
-    heights = [1.2, _ROW * max(balances.accounts.shape[1], 1)]
+    heights = [1.2, ROW * max(balances.accounts.shape[1], 1)]
     title = "The total in each read, and the balance of each account, over the time of the run"
     return figure_of("balance", title, heights, draw)
 
 
-def _draw_total(axes: Any, totals: Series, expected: int | None) -> None:
+def draw_total(axes: Any, totals: Series, expected: int | None) -> None:
+    """Draw totals of money by their time in ns, and mark those that differ from the expected one."""
     axes.set_title("total in each read")
     at = totals.index.to_numpy()
     total = totals.to_numpy()
@@ -307,10 +315,10 @@ def leader_figure(terms: Mapping[str, Sequence[Term]], faults: Sequence[Injected
         _rows(axes, ["PD" if group == "pd" else _label(group) for group in names])
         for row, group in enumerate(names):
             _draw_terms(axes, row, terms[group][:_TERMS], end)
-        _share_time((axes,), faults, end, shade=(axes,))
+        share_time((axes,), faults, end, shade=(axes,))
 
     figure = figure_of(
-        "leaders", "The leaders of PD and the regions over the time of the run", [_ROW * len(names)], draw
+        "leaders", "The leaders of PD and the regions over the time of the run", [ROW * len(names)], draw
     )
     return figure, len(terms) - len(names)
 
@@ -362,7 +370,7 @@ def add_legend(axes: Any) -> None:
         axes.legend(handles, labels, ncols=len(handles), handlelength=1.6, columnspacing=1.4, **place)
 
 
-def _share_time(
+def share_time(
     axes: Sequence[Any], faults: Sequence[InjectedFault], end: int, first: int = 0, *, shade: Iterable[Any]
 ) -> None:
     """Give all axes the time range ``first`` to ``end`` (ns), label the last, and shade the faults in ``shade``."""

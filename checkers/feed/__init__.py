@@ -1,0 +1,1 @@
+"""The check of TiKV's change feed. Start reading at ``checker``."""
