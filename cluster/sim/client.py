@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
 from quorumquake.cluster.api.errors import KeyExists
 from quorumquake.cluster.sim import wire
+from quorumquake.cluster.sim.client_feed import SimChangeFeed
 from quorumquake.cluster.sim.client_locks import PessimisticLocks, collect_garbage
 from quorumquake.cluster.sim.client_rpc import ClusterConnection
 from quorumquake.cluster.sim.commit import Committer
@@ -15,13 +16,10 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.replaced import replaces
 
 
-class SimStore:
+class SimStore(SimChangeFeed):
     """A client. See ``cluster.api.Store``."""
 
     pd_addresses: Sequence[str] = ()
-
-    def __init__(self, connection: ClusterConnection) -> None:
-        self._connection = connection
 
     @replaces(mode="locks")
     async def begin(self, locks: Locks, commit: CommitMode = "two-phase", read_from: ReadFrom = "leader") -> SimTxn:

@@ -35,15 +35,20 @@ async def resolve_locks(
     now = await connection.pd.timestamp(budget)
     alive_ms = 0
     for lock in locks:
-        status = await _txn_status(connection, lock, now, budget)
-        if status.min_commit_ts and wire.is_expired(lock.start_ts, status.ttl_ms, now):
-            status = await _finish_async_commit(connection, lock, status, now, budget)
-        if status.ttl_ms > 0:
-            alive_ms = max(alive_ms, wire.physical_ms(lock.start_ts) + status.ttl_ms - wire.physical_ms(now), 1)
-        else:
-            await _resolve(connection, lock, status.commit_ts, budget)
+        alive_ms = max(alive_ms, await try_to_resolve(connection, lock, now, budget))
     if alive_ms:
         await budget.back_off(cause, alive_ms * MILLISECOND)
+
+
+async def try_to_resolve(connection: ClusterConnection, lock: wire.Locked, now: int, budget: Budget) -> int:
+    """Remove a lock and return 0 if its transaction has ended or expired; else return the milliseconds it has left."""
+    status = await _txn_status(connection, lock, now, budget)
+    if status.min_commit_ts and wire.is_expired(lock.start_ts, status.ttl_ms, now):
+        status = await _finish_async_commit(connection, lock, status, now, budget)
+    if status.ttl_ms > 0:
+        return max(wire.physical_ms(lock.start_ts) + status.ttl_ms - wire.physical_ms(now), 1)
+    await _resolve(connection, lock, status.commit_ts, budget)
+    return 0
 
 
 async def collect_garbage(connection: ClusterConnection, safe_point: int) -> int:

@@ -18,6 +18,7 @@ from msgspec import Struct
 
 from quorumquake.cluster.api.errors import Aborted, LockTimeout, StoreError, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.sim import wire
+from quorumquake.cluster.sim.feed_messages import FeedRequest
 from quorumquake.cluster.sim.network import RpcError, SimNetwork
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.harness.core.rng import Stream
@@ -149,6 +150,10 @@ class PdClient:
             return (await self._ask(wire.RaiseSafePoint(ts), budget)).ts
         except StoreError as error:
             raise Undetermined(str(error)) from None
+
+    async def hold_garbage(self, service: str, ts: int, seconds: int, budget: Budget) -> int:
+        """Set or drop a service safe point; return the lowest of all. Raises UnavailableBeforeCommit."""
+        return (await self._ask(wire.HoldGarbage(service, ts, seconds), budget)).ts
 
     async def _ask(self, request: wire.PdRequest, budget: Budget) -> Any:
         while True:
@@ -298,7 +303,7 @@ class ClusterConnection:
 
     # Requests to TiKV servers. All of them raise UnavailableBeforeCommit when the budget is used up.
 
-    def call(self, store: str, request: wire.StoreRequest, budget: Budget) -> asyncio.Future[Any]:
+    def call(self, store: str, request: wire.StoreRequest | FeedRequest, budget: Budget) -> asyncio.Future[Any]:
         """Send a request once; the future's result is the answer of the server or an RpcError."""
         return self._rpc.call(store, request, budget.rpc_timeout_ns())
 

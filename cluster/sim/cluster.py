@@ -225,7 +225,9 @@ class Pruner:
         if ts is None or any(server.paused for server in self._tikv):
             return False
         network = self._network
-        network.pruned_ts = max(network.pruned_ts, self._ts - wire.compose_ts(reach_ms, 0))
+        old_ts = self._ts - wire.compose_ts(reach_ms, 0)
+        kept_ts, network.kept_ts = network.kept_ts, None
+        network.pruned_ts = max(network.pruned_ts, old_ts if kept_ts is None else min(old_ts, kept_ts))
         peers = [peer for server in self._tikv for peer in server.peers()]
         locking = {start_ts for peer in peers for start_ts in _locking(peer)}
         undecided = locking | self._locking  # a client may still ask about a lock that has just gone

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection
+from itertools import count
 from typing import Any, Final
 
 from msgspec import Struct
@@ -72,6 +73,8 @@ class SimNetwork:
         counts: the rows of ``harness.core.reach`` that the stores count.
         deadlocks: the detector that all clients ask.
         pruned_ts: snapshots below this timestamp may lack versions, see ``pruning``.
+        kept_ts: the next round of pruning stays below this timestamp; None: no subscriber has asked for that.
+        subscription_ids: numbers the subscriptions to the change feed.
         zones: how far apart the zones are; None without zones.
         zone_of: the zone of each server and client. Other machines are near to all.
     """
@@ -91,6 +94,12 @@ class SimNetwork:
         self.counts: Counter[str] = Counter()
         self.deadlocks = DeadlockDetector()
         self.pruned_ts = 0
+        self.kept_ts: int | None = None
+        self.subscription_ids = count()
+
+    def keep_versions(self, ts: int) -> None:
+        """Keep the next round of pruning below ``ts``, because a subscriber of the change feed may resume there."""
+        self.kept_ts = ts if self.kept_ts is None else min(self.kept_ts, ts)
 
     def add(self, node: SimNode) -> None:
         """Connect a node."""

@@ -37,6 +37,15 @@ class SaveWindow(Struct, frozen=True, gc=False):
     leader: str
 
 
+class ServiceSafePoint(Struct, frozen=True, gc=False):
+    """A service needs the snapshots from ``ts`` on. The times are milliseconds since 1970."""
+
+    service: str
+    ts: int
+    set_ms: int
+    expires_ms: int
+
+
 class PdState(Struct, frozen=True):
     """What PD replicates, after the entry at ``index``."""
 
@@ -45,6 +54,19 @@ class PdState(Struct, frozen=True):
     next_id: int
     safe_point: int = 0
     leader: str = ""  # the last one that has handed out timestamps
+    services: tuple[ServiceSafePoint, ...] = ()  # as in PD, they do not stop a client from raising the safe point
+
+    def lowest_service_ts(self) -> int:
+        """Return the lowest service safe point. The collector counts as a service at the safe point."""
+        return min([self.safe_point, *(each.ts for each in self.services)])
+
+    def with_service(self, new: ServiceSafePoint) -> PdState:
+        """Drop the expired service safe points, and set ``new`` unless it is below all that remain."""
+        state = replace(self, services=tuple(each for each in self.services if each.expires_ms > new.set_ms))
+        others = tuple(each for each in state.services if each.service != new.service)
+        if new.expires_ms <= new.set_ms:
+            return replace(state, services=others)
+        return state if new.ts < state.lowest_service_ts() else replace(state, services=(*others, new))
 
 
 class PdMachine:
@@ -54,7 +76,7 @@ class PdMachine:
         self.state = self._on_disk = PdState(0, 0, 1)
 
     def apply(self, entry: RaftEntry) -> None:
-        """Apply a committed entry: raise the saved timestamp limit, allocate a region id, or raise the safe point."""
+        """Apply a committed entry: raise the saved timestamp limit, allocate a region id, or set a safe point."""
         state = replace(self.state, index=entry.index)
         change = entry.data
         if isinstance(change, SaveWindow):
@@ -63,6 +85,8 @@ class PdMachine:
             state = replace(state, next_id=state.next_id + 1)
         elif isinstance(change, wire.RaiseSafePoint):
             state = replace(state, safe_point=max(state.safe_point, change.ts))
+        elif isinstance(change, ServiceSafePoint):
+            state = state.with_service(change)
         self.state = state
         if entry.index - self._on_disk.index >= _FLUSH_EVERY:
             self._on_disk = self.state
@@ -342,10 +366,20 @@ class PdMember(RaftNode):
             reply(wire.PdNotLeader(None))
         elif request_type is wire.GetRegion:
             reply(self._regions.find(request.key, before=request.before))
-        elif request_type is wire.AskSplit:
+        else:
+            self._change_state(request, reply)
+
+    def _change_state(self, request: Any, reply: Reply) -> None:
+        """Serve a request that goes through Raft."""
+        request_type = type(request)
+        if request_type is wire.AskSplit:
             self._replicate(request, reply, lambda state: wire.SplitId(state.next_id - 1))
         elif request_type is wire.RaiseSafePoint:
             self._replicate(request, reply, lambda state: wire.SafePointResult(state.safe_point))
+        elif request_type is wire.HoldGarbage:
+            now_ms = self.wall() // MILLISECOND
+            change = ServiceSafePoint(request.service, request.ts, now_ms, now_ms + 1000 * request.seconds)
+            self._replicate(change, reply, lambda state: wire.SafePointResult(state.lowest_service_ts()))
         else:
             raise TypeError(f"{self.name} does not serve {request!r}")
 

@@ -150,6 +150,7 @@ class Peer:
         """Keep only what is on disk, because the process was killed."""
         self._latches = Latches()
         self.replica_reads.lose_memory()
+        self.machine.observer = None
         self.machine.lose_unflushed()
         self.raft.stop()
 

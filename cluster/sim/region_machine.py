@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol
 
 from msgspec import Struct
 
@@ -84,6 +84,16 @@ class RegionSnapshot(Struct, frozen=True):
     merged: tuple[int, ...]
 
 
+class Observer(Protocol):
+    """Follows the changes of a replica, for the change feed."""
+
+    def before_write(self, batch: Batch) -> None:
+        """Receive a batch that the replica is about to apply."""
+
+    def end(self, error: str) -> None:
+        """Stop following, because the region or its leader has changed."""
+
+
 class RegionMachine:
     """One replica of a region. Implements ``raft.StateMachine``.
 
@@ -101,6 +111,7 @@ class RegionMachine:
         discarded: whether the last applied entry had no effect, because the region had changed before it.
         merging: set while the region waits for its target to take it over.
         merged: ids of the regions that have become a part of this one, directly or not.
+        observer: set while the change feed has subscriptions here.
     """
 
     def __init__(
@@ -120,6 +131,7 @@ class RegionMachine:
         self.discarded = False
         self.merging: Merging | None = None
         self.merged: tuple[int, ...] = ()
+        self.observer: Observer | None = None
         self._index = index
         self._flushed_index = index
         self._counts = counts
@@ -139,6 +151,8 @@ class RegionMachine:
             if self.discarded:
                 pass
             elif isinstance(change, WriteEntry):
+                if self.observer is not None:
+                    self.observer.before_write(change.batch)
                 self.data.apply(change.batch)
             elif isinstance(change, SplitEntry):
                 self._split(region, change)
@@ -147,6 +161,8 @@ class RegionMachine:
             elif not self._take_over_source(region, change):
                 self._index -= 1
                 return True
+            if self.observer is not None and self.region is not region:
+                self.observer.end("epoch-not-match")
         # While the region is merging, its log must keep the entries that the target needs: see ``merge``.
         if self._index - self._flushed_index >= _FLUSH_EVERY and self.merging is None:
             self._counts[reach.FLUSHES] += 1

@@ -8,6 +8,8 @@ from typing import Any, Final
 
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.concurrency import Concurrency
+from quorumquake.cluster.sim.feed import Feeds
+from quorumquake.cluster.sim.feed_messages import FeedRequest
 from quorumquake.cluster.sim.merge import Merges
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.network import RpcError, SimNetwork
@@ -67,6 +69,7 @@ class TikvServer(RaftNode):
         self._peers: dict[int, Peer] = {}
         self.concurrency = Concurrency()
         self.resolver = Resolver(self)
+        self._feeds = Feeds(self)
         self._safe_point = 0  # the last one for which old versions were removed
 
     # State, for faults and tests.
@@ -125,13 +128,14 @@ class TikvServer(RaftNode):
         self.disk.lose_unsynced()
         self.concurrency = Concurrency()
         self.resolver.lose_memory()
+        self._feeds = Feeds(self)
         for peer in self._peers.values():
             peer.lose_memory()
 
     # Requests.
 
     def handle(self, source: str, request: Any, reply: Reply) -> None:  # noqa: ARG002
-        """Serve a client's command, an administrator's request, or a follower's read index."""
+        """Serve a client's command, a request of an administrator or a subscriber, or a follower's read index."""
         if isinstance(request, wire.StoreRequest):
             peer = self._peers.get(request.context.region_id)
             if peer is None or peer.region is None:
@@ -150,6 +154,8 @@ class TikvServer(RaftNode):
             self._transfer(request, reply)
         elif isinstance(request, wire.MergeRegion):
             self.merges.prepare(request, reply)
+        elif isinstance(request, FeedRequest):
+            self._feeds.handle(request, reply)
         else:
             raise TypeError(f"{self.name} does not serve {request!r}")
 
@@ -231,6 +237,8 @@ class TikvServer(RaftNode):
 
     def _role_changed(self, peer: Peer) -> None:
         self.network.counts[ELECTIONS] += peer.raft.is_leader
+        if peer.machine.observer is not None:
+            peer.machine.observer.end("not-leader")
         self.report(peer)
 
     def remove_peer(self, region_id: int) -> None:

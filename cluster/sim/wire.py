@@ -531,10 +531,18 @@ class RaiseSafePoint(Struct, frozen=True):
     ts: int
 
 
+class HoldGarbage(Struct, frozen=True):
+    """Set a service safe point for so long. Answer: SafePoint with the lowest of all services | PdNotLeader."""
+
+    service: str
+    ts: int
+    seconds: int
+
+
 class SafePointResult(Struct, frozen=True):
     """The highest safe point so far; 0: there was none."""
 
     ts: int
 
 
-PdRequest = GetTimestamps | GetRegion | RegionHeartbeat | AskSplit | RaiseSafePoint
+PdRequest = GetTimestamps | GetRegion | RegionHeartbeat | AskSplit | RaiseSafePoint | HoldGarbage
