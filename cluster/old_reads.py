@@ -72,6 +72,11 @@ class GuardedStore(Layer):
         if hasattr(inner, "read_replica"):
             self.read_replica = self._read_replica
 
+    @property
+    def has_unconfirmed_read(self) -> bool:
+        """Whether the current operation has read an old snapshot, and PD has not reported the safe point afterwards."""
+        return UNCONFIRMED_TS in self._notes
+
     def end_operation(self) -> dict[str, int]:
         """Return and reset what the current operation has learned about the garbage collection safe point.
 

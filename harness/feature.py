@@ -83,6 +83,7 @@ class RunState:
     nemesis: NemesisClient | None = None
     warnings: list[str] = field(default_factory=list)
     stops: dict[StopMode, str] = field(default_factory=dict)  # the first reason for each way to stop
+    attachments: dict[str, list[bytes]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -113,6 +114,16 @@ class Run:
         for feature in self._state.joined:
             feature.on_anomaly(anomaly)
 
+    def limit_safe_point(self, ts: int) -> int:
+        """Return how far all features let garbage collection go, up to ``ts``. Call it before each collection."""
+        for feature in self._state.joined:
+            ts = feature.limit_safe_point(ts)
+        return ts
+
+    def attach(self, name: str) -> list[bytes]:
+        """Return a list for the lines of a file, in a run without a folder. ``History.attachments`` will have it."""
+        return self._state.attachments.setdefault(name, [])
+
     def stop(self, how: StopMode, reason: str) -> None:
         """End the run early. Of several calls with the same ``how``, the first reason counts."""
         self._state.stops.setdefault(how, reason)
@@ -135,6 +146,7 @@ class CheckCase:
     is_whole: bool = True  # the case speaks for the whole run; false for an epoch
     of_epochs: Sequence[Verdict] = ()  # the verdicts of all epochs, added up
     exits: Sequence[ServerExit] | None = None  # what the caller of ``judge`` gives instead of a folder
+    in_progress: bool = False  # the run checks itself, to decide how it goes on
 
 
 class Feature:
@@ -176,6 +188,10 @@ class Feature:
 
     def refuse(self, workload: Workload) -> None:
         """Raise a UsageError if the options or the workload do not work with this feature. Must contact no server."""
+
+    def notes(self) -> list[str]:
+        """Return sentences that the user must read before the run starts; ``--dry-run`` prints them too."""
+        return []
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
         """Return the schedule of faults, with the changes of this feature."""
@@ -239,6 +255,10 @@ class Feature:
 
     def on_anomaly(self, anomaly: Anomaly) -> None:
         """Receive an anomaly that a feature has passed to ``Run.share_anomaly``."""
+
+    def limit_safe_point(self, ts: int) -> int:
+        """Return the safe point that another feature is about to set, or a lower one to keep old versions."""
+        return ts
 
     def tick(self, recorded_until: int) -> None:
         """Do periodic work, about ten times a second. The history is complete up to ``recorded_until``, in ns."""

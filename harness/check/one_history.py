@@ -112,13 +112,14 @@ class Check:
         *,
         is_whole: bool = True,
         interrupted: bool = False,
+        in_progress: bool = False,
         exits: Sequence[ServerExit] | None = None,
         report: Report = ignore,
     ) -> Results:
         """Run the checkers of the workload and of the run's optional features on a history; return the results.
 
         ``is_whole`` is false for one part of a long run. ``exits`` lists the server processes that ended, for a caller
-        that has no run ``folder``.
+        that has no run ``folder``. ``in_progress`` is true if the run has not ended.
 
         ``report`` receives intermediate results, which count if the check does not finish.
 
@@ -143,6 +144,7 @@ class Check:
             return run_checkers([checker], history, context, about, ignore)[0]
 
         case = CheckCase(history, self.workload, context, folder, run_one, is_whole=is_whole, exits=exits)
+        case.in_progress = in_progress
         own = [*self.workload.checkers(), *([self.coverage(self.workload.MINIMUMS)] if is_whole else [])]
         results = self.decide(case, own, run_all, about)
         if undecided := set(self.models).difference(*(verdict.models for verdict in results.verdicts)):

@@ -43,6 +43,7 @@ def check_run(
     folder: RunFolder,
     *,
     interrupted: bool = False,
+    in_progress: bool = False,
     report: Report = ignore,
     reuse: bool = False,
     on_epoch: OnEpoch = lambda *_: None,
@@ -53,6 +54,7 @@ def check_run(
         check: the checkers and options to use.
         folder: the run folder.
         interrupted: whether the user stopped the run.
+        in_progress: whether the run checks itself, to decide how it goes on.
         report: receives intermediate results, which count if the check does not finish.
         reuse: take what the run has saved of its epochs, instead of checking them again.
         on_epoch: receives each epoch that was checked here.
@@ -62,7 +64,7 @@ def check_run(
     """
     if not folder.is_long:  # its one part is the whole, so there is nothing to add up
         history = history_of(check, folder)
-        results = check.history(history, folder, interrupted=interrupted, report=report)
+        results = check.history(history, folder, interrupted=interrupted, in_progress=in_progress, report=report)
         if results.valid is False:
             report(results)  # the verdict stands if the check is stopped now
         return check.diagnose(results, history, folder), history
@@ -72,7 +74,7 @@ def check_run(
             total.add(epoch, Checked.saved(epoch) if reuse else None, on_epoch)
         except UsageError as error:  # an anomaly in another epoch counts more
             total.problems.append(f"epoch {epoch.number} cannot be judged: {error}")
-    return total.finish(), history_of(check, folder, total.outline)
+    return total.finish(in_progress=in_progress), history_of(check, folder, total.outline)
 
 
 def has_certain_anomaly(check: Check, folder: RunFolder) -> bool:
@@ -81,7 +83,7 @@ def has_certain_anomaly(check: Check, folder: RunFolder) -> bool:
     With tikv-client, reading the commits back can still show that the library caused what the clients saw.
     """
     try:
-        verdicts = check_run(check, folder, reuse=True)[0].verdicts
+        verdicts = check_run(check, folder, in_progress=True, reuse=True)[0].verdicts
     except Exception:  # noqa: BLE001 (the check after the run decides)
         return False
     may_be_excused = check.spec.client == "tikv-client"
@@ -126,7 +128,7 @@ class _Total:
         if self._not_valid["invalid"] == [epoch.number]:
             self._report(self._merger.results(is_final=False))
 
-    def finish(self) -> Results:
+    def finish(self, *, in_progress: bool) -> Results:
         check = self._check
         outline = self.outline
         context = self._check.context()
@@ -142,7 +144,9 @@ class _Total:
             return run_checks([checker], outline.skeleton, context)[0]
 
         common = self._common or History.from_ops(Op(0, 0, 0, each, READ, None) for each in (INVOKE, FAIL))  # not empty
-        case = CheckCase(common, check.workload, context, self._folder, run_one, has_load=False)
+        case = CheckCase(
+            common, check.workload, context, self._folder, run_one, has_load=False, in_progress=in_progress
+        )
         case.of_epochs = self._merger.results(is_final=False).verdicts
         whole = check.decide(case, [], lambda them: [*added_up, *run_checks(them, common, context)], check.about())
         whole.warnings += _slowed(self._folder)

@@ -238,6 +238,9 @@ class RunOptions:
     readback: float = check_option(
         0.1, number("SHARE", 0, 1), "Share of the commits on a real TiKV to verify at the end.", needs=REAL, off=0.0
     )
+    change_feed: bool = check_option(
+        False, FLAG, "Follow TiKV's change feed, and check it against what the clients wrote and read.", off=False
+    )
     client_anomalies: str = check_option(
         "unknown",
         choice("unknown", "fail", "ignore"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from quorumquake.harness.feature import Feature
+from quorumquake.harness.features.change_feed.feature import FeedWatch
 from quorumquake.harness.features.client_library import ClientLibrary
 from quorumquake.harness.features.database import Database
 from quorumquake.harness.features.deep.cold_keys import ColdKeys
@@ -34,6 +35,7 @@ FEATURES: list[type[Feature]] = [
     Deep,
     ColdKeys,
     Settling,  # after the features that add to the final phase, so that no transaction is open
+    FeedWatch,  # after Settling, which writes; before LongValues, so that it records the bytes in the store
     FailFast,
     GiveUp,  # it must see the end of all that belongs to the main phase
     Pruning,

@@ -55,6 +55,7 @@ class History:
         warnings: problems of the file that do not prevent a check.
         reading: the format of the file, and what was assumed to read it.
         implied: whether the entry is an invocation that the file does not have (bool); its completion follows at once.
+        attachments: for a run without a folder, the lines of the other files that its check needs, by name.
     """
 
     def __init__(self, source: Source, form: Format, chunks: list[Chunk], encoder: RowEncoder) -> None:
@@ -86,6 +87,7 @@ class History:
             self.pair = pair_up(self.process, self.type, self.f, goes_on=type(form) is not JsonLines)
         except Unpaired as error:
             raise self.malformed(error.index, f"{self.f_names[self.f[error.index]]!a} {error}") from None
+        self.attachments: dict[str, list[bytes]] = {}
         self.warnings = list(source.warnings)
         is_open = self.pair < 0
         if form.foreign or is_of_long_run(Path(source.name)):  # an epoch may end during a fault

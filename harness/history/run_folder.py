@@ -31,6 +31,7 @@ JEPSENS = "history.edn"
 COLUMNS = "columns.bin"
 JOURNAL = "journal.jsonl"
 LEADERS = "leaders.jsonl"
+FEED = "feed.jsonl"
 EXITS = "exits.json"
 REACH = "reach.json"
 CLIENTS = "clients.log"
@@ -60,6 +61,7 @@ class RunFolder:
         self.columns = path / COLUMNS
         self.journal = path / JOURNAL
         self.leaders = path / LEADERS
+        self.feed = path / FEED
         self.exits = path / EXITS
         self.reach = path / REACH
         self.clients = path / CLIENTS

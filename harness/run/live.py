@@ -56,6 +56,7 @@ class LiveRun:
         interrupted: whether the user stopped it.
         failure: the error that stopped it.
         warnings: sentences for the results.
+        attachments: see ``Run.attach``.
     """
 
     def __init__(self, plan: Plan, folder: RunFolder | None, watcher: Watcher) -> None:
@@ -80,6 +81,7 @@ class LiveRun:
             self._pool = _make_pool(plan, folder, self._wrappers, features.settings.collects_garbage)
         self._state = RunState()
         self.warnings = self._state.warnings
+        self.attachments = self._state.attachments
         self._run = Run(features, cluster, workload, plan.schedule, folder, watcher, self._pool, self._state)
         self._features = self._state.joined = features.join(self._run)
         self._observers = [each.observe for each in features.having(Feature.observe) if each in self._features]
@@ -360,6 +362,8 @@ def simulate_run(plan: Plan) -> History:
     """
     if plan.spec.epoch_size:
         raise UsageError("--epoch-size is for runs that are recorded in a folder, not for a search: omit it")
-    recorder = record_run(plan, None).recorder
-    assert isinstance(recorder, MemoryRecorder)
-    return History.recorded(recorder)
+    live = record_run(plan, None)
+    assert isinstance(live.recorder, MemoryRecorder)
+    history = History.recorded(live.recorder)
+    history.attachments = live.attachments
+    return history

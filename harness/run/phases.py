@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.generators import (
     any_of,
     clients,
@@ -25,7 +26,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import Feature, Phase, Run
 from quorumquake.harness.history.history import History
-from quorumquake.harness.run.stored import judge_run
+from quorumquake.harness.run.stored import check_of
 from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
 
 
@@ -62,7 +63,8 @@ def _final_phases(run: Run) -> list[Generator]:
     if isinstance(workload, Inspects):
         last.append(workload.inspection(_paced(workload.generator(), spec.rate, "rate after the faults")))
     if run.folder is not None and run.cluster.pd_addresses and isinstance(workload, ReadsBack):
-        last.append(clients(readback(workload, spec.readback, partial(judge_run, run.folder, known=()))))
+        judge = partial(check_run, check_of(spec, known=()), run.folder, in_progress=True)
+        last.append(clients(readback(workload, spec.readback, judge)))
     return last
 
 

@@ -121,7 +121,12 @@ class Deep(Feature):
         return True
 
     def nemesis_ops(self) -> NemesisOps:
-        return {COLLECT: lambda op: collect(self._collector, op)}
+        return {COLLECT: self._collect}
+
+    async def _collect(self, op: Op) -> Op:
+        if "safe_point" in op.value:
+            op = op.replace(value={**op.value, "safe_point": self.run.limit_safe_point(op.value["safe_point"])})
+        return await collect(self._collector, op)
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:

@@ -22,7 +22,7 @@ from quorumquake.harness.core.generators import at_times, on_nemesis, phases
 from quorumquake.harness.core.interfaces import Checker, Generator
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.settling import SettleResult
-from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase
+from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, wrapped_store
 from quorumquake.harness.features.settling.locks import LockProbe
 from quorumquake.nemesis.registry import CHURN, RAFT
 
@@ -90,7 +90,9 @@ class Settling(Feature):
             stack.push_async_callback(api.close)
             http = await stack.enter_async_context(access.http_client(HTTP_S))
             store = stores.open()
-            regions = RegionProbe(api, store, http, facilities_of(cluster).name_at)
+            # The probes write between the keys of the workload, so the change feed has them too.
+            writer = wrapped_store(self.run.features.having(Feature.wrap_store), store)
+            regions = RegionProbe(api, writer, http, facilities_of(cluster).name_at)
             locks = LockProbe(store.sweep_locks)
 
             async def look() -> list[str]:

@@ -1,0 +1,96 @@
+"""What all parts of the subscriber share: its client, its record and its tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Coroutine
+from typing import Any, Final, Protocol
+
+from quorumquake.cluster.api import Store
+from quorumquake.cluster.api.feed import ChangeFeed
+from quorumquake.harness.core.feed import SafePoint
+from quorumquake.harness.features.change_feed.record import FeedRecord
+
+PAGE: Final = 128  # keys in one read of a snapshot
+
+
+class FeedStore(Store, ChangeFeed, Protocol):
+    """The client of a subscriber."""
+
+
+class FeedStuck(Exception):
+    """The subscriber cannot go on. The text is a sentence for ``Stuck``."""
+
+
+def now_s() -> float:
+    """Return the time of the event loop, which is virtual on a simulated cluster."""
+    return asyncio.get_running_loop().time()
+
+
+class FeedConnection:
+    """The client, the record and the tasks of a subscriber.
+
+    Attributes:
+        numbers: the numbers of new subscriptions.
+        newest_ts: the newest timestamp from PD.
+        ended: is set when a task fails, or when the work is done.
+        failure: the first error of a task.
+    """
+
+    def __init__(self, store: FeedStore, record: FeedRecord, *, others_may_collect: bool) -> None:
+        self.store = store
+        self.record = record
+        self.numbers = itertools.count()
+        self.newest_ts = 0
+        self.ended = asyncio.Event()
+        self.failure: BaseException | None = None
+        self._others_may_collect = others_may_collect
+        self._safe_point = 0
+        # A TaskGroup would cancel them in the order of a set, and a seed would no longer decide the record.
+        self._tasks: list[asyncio.Task[None]] = []
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Start a task whose error ends the subscriber."""
+        task = asyncio.create_task(work)
+        self._tasks.append(task)
+        task.add_done_callback(self._on_done)
+        return task
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        self._tasks.remove(task)
+        if not task.cancelled() and (error := task.exception()):
+            self.failure = self.failure or error
+            self.ended.set()
+
+    async def cancel_tasks(self) -> None:
+        """Cancel all tasks, and wait until they have ended."""
+        while self._tasks:
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.wait(self._tasks, timeout=1)
+
+    async def timestamp(self) -> int:
+        """Get a new timestamp from PD. Raises StoreError."""
+        ts = await self.store.current_timestamp()
+        self.newest_ts = max(self.newest_ts, ts)
+        return ts
+
+    async def note_safe_point(self) -> None:
+        """If other programs may collect garbage, record how far they may have come. Raises StoreError."""
+        if self._others_may_collect and (ts := await self.store.highest_safe_point()) > self._safe_point:
+            self._safe_point = ts
+            self.record.add(SafePoint(ts))
+
+    async def read_page(self, ts: int, start: bytes) -> tuple[list[tuple[bytes, bytes]], bytes]:
+        """Read a page of a snapshot; return its pairs, and the key before which it ends. Raises StoreError."""
+        snapshot = await self.store.snapshot(ts)
+        pairs = await snapshot.scan(start, self.record.end, PAGE)
+        await self.note_safe_point()
+        return pairs, self.record.end if len(pairs) < PAGE else pairs[-1][0] + b"\0"
+
+    async def record_page(self, ts: int, start: bytes) -> bytes:
+        """Read and record a page of a snapshot; return the key before which it ends. Raises StoreError."""
+        pairs, end = await self.read_page(ts, start)
+        self.record.add_range(ts, pairs, start, end)
+        return end

@@ -1,0 +1,183 @@
+"""Joins the subscriber, the clients' record, the checker and the report of ``--change-feed`` to a run."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import errno
+import re
+from collections.abc import AsyncIterator, Callable, Iterable
+from functools import partial
+from typing import Any, Final, cast
+
+from quorumquake.checkers.feed.checker import FeedChecker
+from quorumquake.checkers.kinds import BANK
+from quorumquake.cluster.api import Store
+from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.generators import Modified, NextOp, each, later, phases
+from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section, Workload
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import BackgroundTask, CheckCase, Feature, Phase, Settings
+from quorumquake.harness.features.change_feed.connection import FeedConnection, FeedStore
+from quorumquake.harness.features.change_feed.record import FeedRecord, SharedFile, read_lines
+from quorumquake.harness.features.change_feed.service_safe_point import NOTE, ServiceSafePoint
+from quorumquake.harness.features.change_feed.store import RecordedStore, Recording
+from quorumquake.harness.features.change_feed.subscriber import Subscriber
+from quorumquake.harness.history.run_folder import FEED, RunFolder
+from quorumquake.workloads.parts.registry import traits_of
+
+POLL_NS: Final = 100 * MILLISECOND
+_PREFIX: Final = re.compile(rb"qq/[^/]+/[^/]+/")  # of a ``Keyspace``; all epochs share it
+
+
+def prefix_of(workload: Workload) -> bytes:
+    """Return the prefix of a workload's keys, which ends with the id of the run; empty if they have none."""
+    keys = (*workload.keys(), *workload.split_keys())
+    return next((found[0] for key in keys if (found := _PREFIX.match(key))), b"")
+
+
+class FeedWatch(Feature):
+    """Follows the change feed with a client of its own. The feed adds no operation to the history."""
+
+    def __init__(self, spec: RunSpec, settings: Settings) -> None:
+        super().__init__(spec, settings)
+        self._subscriber: Subscriber | None = None  # only in the harness
+        self._file: SharedFile | None = None
+        self._path = ""
+
+    # The plan.
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.change_feed
+
+    def refuse(self, workload: Workload) -> None:
+        spec = self.spec
+        if spec.target:
+            raise UsageError("--change-feed does not work with --target: the service has transactions of its own")
+        if spec.uses_sql:
+            raise UsageError("--change-feed is for TiKV, not for an SQL database: omit it")
+        if not traits_of(workload).has_transactions:
+            raise UsageError(f"--change-feed is for transactions, and the workload {spec.workload} has none")
+        if "pipelined" in (spec.commit, *(op.modes.get("commit") for op in spec.operations or ())):
+            raise UsageError("--change-feed does not work with --commit pipelined, which TiCDC does not support")
+        if spec.uses_library and spec.client != "client-go":
+            raise UsageError(f"--change-feed does not work with {spec.client}; add --client client-go")
+        if not prefix_of(workload):
+            raise UsageError(f"--change-feed follows the keys below qq/WORKLOAD/RUN/, and {spec.workload} has others")
+
+    def notes(self) -> list[str]:
+        return [] if self.spec.cluster_choice.owned else [NOTE]
+
+    # The subscriber.
+
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        run = self.run
+        choice = self.spec.cluster_choice
+        async with contextlib.AsyncExitStack() as stack:
+            record = FeedRecord(prefix_of(run.workload), self._open_record())
+            store = cast("FeedStore", self._connect(stack))
+            service = f"quorumquake-{record.prefix.split(b'/')[2].decode()}"
+            hold = None if choice.owned else ServiceSafePoint(store, service, run.warn)
+            connection = FeedConnection(store, record, others_may_collect=choice.real_tikv and not choice.new_servers)
+            self._subscriber = Subscriber(connection, Streams(self.spec.seed)("change feed"), hold)
+            stack.push_async_callback(self._subscriber.close)
+            await self._subscriber.begin()
+            yield
+
+    def _open_record(self) -> Callable[[bytes], None]:
+        if self.run.folder is None:
+            return self.run.attach(FEED).append
+        self._path = str(self.run.folder.feed.absolute())
+        self._file = SharedFile(self._path)
+        return self._file.append
+
+    def _connect(self, stack: contextlib.AsyncExitStack) -> Store:
+        """Return a client that uses neither the processes nor the proxy of the workload's clients."""
+        run = self.run
+        if run.workers is None:
+            store = run.cluster.store("subscriber")
+            stack.push_async_callback(store.close)
+            return store
+        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (the check of a run loads no client)
+        from quorumquake.cluster.tikv.clients.client_go.store import GoStores  # noqa: PLC0415
+
+        assert run.folder is not None
+        access = dataclasses.replace(Access.of(self.spec), names=facilities_of(run.cluster).names)
+        stores = GoStores(run.cluster.pd_addresses, access=access)
+        stores.log = stack.enter_context(run.folder.clients.open("ab"))
+        stack.push_async_callback(stores.close)
+        return stores.open()
+
+    def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask:
+        assert self._subscriber is not None
+        return self._subscriber.follow(clock)
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        subscriber = self._subscriber
+        assert subscriber is not None
+
+        def note_end(ctx: Context) -> NextOp:
+            answer = generator.next(ctx)
+            subscriber.is_main_phase = answer is not None
+            return answer
+
+        if phase == "final":
+            return phases(generator, each(lambda ctx: None if subscriber.finish() else later(ctx, ctx.time + POLL_NS)))
+        return Modified(generator, note_end) if phase == "main" else generator
+
+    def limit_safe_point(self, ts: int) -> int:
+        recording = self._recording(None)
+        try:
+            return recording.admit_safe_point(ts) if recording else ts
+        except OSError:  # the checker would trust reads below a safe point that is not recorded
+            return 0
+
+    def close(self) -> None:
+        if self._file is not None:
+            self._file.close()
+
+    # The clients.
+
+    def client_context(self, process: int) -> tuple[str, str, int, int] | None:
+        if self.run.workers is None or (recording := self._recording(None)) is None:
+            return None
+        return self._path, recording.record.prefix.decode("latin-1"), recording.began_ts, recording.garbage_limit
+
+    def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
+        return cast("Store", RecordedStore(store, lambda: self._recording(context())))
+
+    def _recording(self, context: tuple[str, str, int, int] | None) -> Recording | None:
+        """Return how to record now: as the subscriber says, or in a client process as its ``client_context`` says."""
+        if context is None:
+            return self._subscriber.recording() if self._subscriber else None
+        path, prefix, began_ts, garbage_limit = context
+        self._file = self._file or SharedFile(path)
+        return Recording(FeedRecord(prefix.encode("latin-1"), self._file.append), began_ts, garbage_limit)
+
+    # The check and the report.
+
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
+        if not case.is_whole or case.in_progress:  # the feed must not decide how the run goes on
+            return checkers
+        total = self.spec.workload_options.get("total") if traits_of(case.workload).kind is BANK else None
+        return [*checkers, FeedChecker(partial(_lines_of, case), total)]
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        from quorumquake.reports.feed import feed_sections  # noqa: PLC0415 (slow, and a check does not need it)
+
+        return feed_sections(results, folder)
+
+
+def _lines_of(case: CheckCase) -> Iterable[bytes]:
+    if case.folder is not None:
+        return read_lines(case.folder.feed)
+    if FEED not in case.history.attachments:
+        raise FileNotFoundError(errno.ENOENT, "the history was given without its run folder", FEED)
+    return case.history.attachments[FEED]
