@@ -28,6 +28,7 @@ from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.harness.run.plan import plan_run, used_client
 from quorumquake.harness.run.run import Finished, run
+from quorumquake.harness.run.stored import features_of
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github, junit, runs_text
 from quorumquake.reports.statistics import measure, overview
@@ -145,6 +146,13 @@ def announce_notes(clusters: Iterable[Cluster]) -> None:
         say(note)
 
 
+def announce_features(specs: Iterable[RunSpec]) -> None:
+    """Print what the user must know about the features of these runs before they start. Each note appears once."""
+    features = (feature for spec in specs for feature in features_of(spec).each)
+    for note in dict.fromkeys(note for feature in features for note in feature.notes()):
+        say(note)
+
+
 def run_many(
     spec: RunSpec, seeded: Sequence[RunSpec], times: int, form: str | None, junit_file: Path | None
 ) -> ExitCode:
@@ -162,6 +170,7 @@ def run_many(
     """
     plan = plan_run(spec)  # a mistake in the options is reported once, not by every run
     announce_notes([plan.cluster])
+    announce_features([spec])
     if seeded:
         specs = {f"{spec.workload}, seed {each.seed}": each for each in seeded}
     else:

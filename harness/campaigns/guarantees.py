@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.campaigns.batch import announce_notes, run_all
+from quorumquake.harness.campaigns.batch import announce_features, announce_notes, run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.promises import DEEP_GUARANTEES, GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.config.given_options import cluster_in
@@ -111,6 +111,7 @@ def _announce(promises: int, specs: Sequence[RunSpec], seed: int) -> None:
     """Say what will be tested, and with which configuration."""
     say(f"testing {count(promises, 'promise')}{used_client(specs[0]) if specs else ''}, seed {seed}")
     announce_notes(make_cluster(spec) for spec in specs if spec.docker)
+    announce_features(specs)
 
 
 def _summary(rows: Sequence[GuaranteeRow], runs: Sequence[RunOutcome], page: Path) -> str:
@@ -157,11 +158,16 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
         )
         extends = not cluster.simulated and not spec.is_guest
         named = None if cluster.simulated else names  # the promise names its faults
-        yield dataclasses.replace(spec, nemesis=names, named=named, unnamed=(), extends=extends)
+        yield dataclasses.replace(spec, nemesis=names, named=named, unnamed=(), extends=extends, **guarantee.options)
 
 
 def _why_unsupported(specs: Sequence[RunSpec]) -> str:
     """Return a sentence on why the workloads of a promise cannot run on this cluster; empty if they can."""
+    try:
+        for spec in specs:  # ``_specs`` has accepted the user's options, so only those of the promise can be refused
+            features_of(spec).refuse(make_workload(spec.workload, spec.workload_options, "check"))
+    except UsageError as error:
+        return f"{error}."
     reasons = (why_unsupported(workload_class(spec.workload), make_cluster(spec)) for spec in specs)
     return next((f"{upper_first(reason)}." for reason in reasons if reason), "")
 

@@ -25,6 +25,7 @@ class Guarantee(msgspec.Struct, frozen=True):
         nemesis: the faults; None: all that the cluster can have.
         stores: how many TiKV stores it needs at least.
         faults: if it speaks of a fault, the kinds of which one must be verified; also those of ``WORKLOAD_FAULTS``.
+        options: further options of its runs, as fields of ``RunOptions``.
     """
 
     name: str
@@ -35,6 +36,7 @@ class Guarantee(msgspec.Struct, frozen=True):
     nemesis: tuple[str, ...] | None = None
     stores: int = 1
     faults: tuple[str, ...] = ()
+    options: dict[str, Any] = {}
 
 
 GUARANTEES: Final = (
@@ -147,6 +149,14 @@ GUARANTEES: Final = (
         "Clients back all accounts up at one timestamp, and restore them below another prefix, during transfers.",
         "The total or the hash of a restored copy differs.",
         (("backup", {}),),
+    ),
+    Guarantee(
+        "change-feed",
+        "A copy that follows the change feed equals the cluster.",
+        "A subscriber follows all accounts during transfers, and subscribes again after each error.",
+        "The feed loses or invents a write, or has a wrong old value.",
+        (("bank", {}),),
+        options={"change_feed": True},
     ),
 )
 # Only a deep run reaches what can break these, so they are tested with ``--deep``, or if ``--only`` names them.

@@ -43,7 +43,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 
 _DRAWN: Final = ("locks", "commit", "read-from", "staleness", "concurrency", "nodes", "latency")
 # The options of a run that `explore` takes; it varies the others, and those of _DRAWN that are not given.
-VARIED: Final = ("nemesis", *_DRAWN, "bug", "workload-opt", "seed", "out")
+VARIED: Final = ("nemesis", *_DRAWN, "change-feed", "bug", "workload-opt", "seed", "out")
 DEFAULT_NAME: Final = "default"  # the name of a kept cluster, unless the user gives one
 
 _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}

@@ -123,7 +123,8 @@ EXPLORE: Final = options_of(ExploreOptions)
 # The options of a run that `explore` takes only in Docker, and all that a user can fix for the rounds there.
 ONLY_IN_ROUNDS: Final = {name: RUN[name] for name in ("rate", "value-size", "client-anomalies", "known")} | SERVERS
 FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
-    name: RUN[name] for name in ("nemesis", "locks", "commit", "read-from", "staleness", "concurrency", "workload-opt")
+    name: RUN[name]
+    for name in ("nemesis", "locks", "commit", "read-from", "staleness", "change-feed", "concurrency", "workload-opt")
 }
 FUZZ: Final = options_of(FuzzOptions)
 CHECK: Final = options_of(CheckOptions)

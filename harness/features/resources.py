@@ -232,6 +232,8 @@ class DiskWatch:
         if operations > self._plain_ops:
             packed = written * len(zlib.compress(tail, LEVEL)) / max(len(tail), 1) / self._operations
             need = max(need + self._plain_ops * packed, operations * packed)
+        if self._folder.feed.exists():  # it is never compressed
+            need += self._folder.feed.stat().st_size * self._limit_ns / self._time_ns
         free = shutil.disk_usage(self._folder.path).free
         if need >= min(NOTABLE, free - RESERVE):
             fits = "" if need < free - RESERVE else ", so it will end early"

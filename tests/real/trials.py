@@ -180,6 +180,10 @@ TRIALS = {
         f"quorumquake run bank {_IN_DOCKER} --deep --nemesis raft,churn,partition --time-limit 90",
         needs=(local_engine,),
     ),
+    "change-feed": Run(
+        f"quorumquake run bank {_IN_DOCKER} --deep --change-feed --nemesis raft,churn,kill,client-kill --time-limit 90",
+        needs=(local_engine,),
+    ),
     "disks": Run(
         f"quorumquake run bank {_IN_DOCKER} --deep --nemesis store-power-loss,disk-stall,disk-slow,disk-full "
         "--time-limit 120",

@@ -36,6 +36,7 @@ OF_TRANSACTIONS: Final[Choices] = {
     "read-from": ("leader", "follower", "stale", "safe-ts", "safe-ts", MIXED),
     "staleness": ("1s", "2s", "5s"),
     "value-size": (MIXED, MIXED, "none"),  # long values fill files and regions; short ones allow more operations
+    "change-feed": (False, False, True),  # the subscriber takes CPU time, and resolves locks that readers would meet
 }
 OF_WORKLOADS: Final[Mapping[str, Choices]] = {
     "bank": {
@@ -60,6 +61,7 @@ _WEIGHTS: Final = {
 }
 # Failpoints need a special build, a power loss keeps finding one bug of PD (docs/findings.md), and rounds lack zones.
 _NOT_USUAL: Final = (FAILPOINTS, "power-loss", "zone-loss")
+_FEED_SINCE: Final = (6, 5, 0)  # the subscriber follows the protocol of recent releases
 
 _FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round
 _FRESH_ONE_IN: Final = 2  # later rounds are drawn anew, so that the search does not stay near its first rounds
@@ -155,6 +157,8 @@ def _open_options(workload: str, given: Mapping[str, Any]) -> Choices:
     if given.get("commit") == "pipelined":  # it decides how transactions lock
         choices.pop("locks", None)
     version = given.get("version", SERVERS["version"].default)
+    if given.get("commit") == "pipelined" or is_older(version, _FEED_SINCE):
+        choices.pop("change-feed", None)
     impossible = [mode for mode, since in MODES_SINCE.items() if is_older(version, since)]
     if traits.reach_ms or "stale" in traits.own_modes:  # the workload chooses its own timestamps
         impossible.append("safe-ts")
