@@ -91,6 +91,15 @@ class GoTxn(_GoReads):
         begin.flags = flags | (process.PESSIMISTIC if is_pessimistic else 0)
         self._process.send(begin)
 
+    async def learn_start_ts(self) -> int:
+        """Return the start_ts, and ask client-go if it is not known yet. An error is definite."""
+        if self.start_ts is not None:
+            return self.start_ts
+        writes, self._writes = self._writes, []  # they stay with the request that would have carried them
+        reply = await self._call(process.GET, [])  # without keys, it asks no store
+        self._writes = writes + self._writes
+        return reply.start_ts
+
     # Locking and writing.
 
     async def get_for_update(self, key: bytes) -> bytes | None:
