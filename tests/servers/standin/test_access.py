@@ -18,6 +18,7 @@ from quorumquake.cluster.tikv.readiness import split_at
 from quorumquake.harness.cli.doctor_cluster import try_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.history import History
+from tests.servers.standin.test_feed_client import find_no_feed, with_store
 from tests.support.forked import quorumquake
 from tests.support.standin.certificates import Authority
 from tests.support.standin.processes import StandIn
@@ -74,6 +75,10 @@ def test_the_bank_runs_through_the_proxy_and_leaves_no_key(secure, access, tmp_p
     replayed = quorumquake("replay", str(folder))
     assert (replayed.returncode, f"cannot read --key {key}" in replayed.stderr) == (2, True)
     assert "is not the private key" in quorumquake("replay", str(folder), "--key", access.cert).stderr
+
+
+def test_a_subscription_reaches_the_store(secure, access):
+    with_store(secure, find_no_feed, access)
 
 
 def test_each_mistake_has_its_sentence(secure, access, authority, tmp_path):

@@ -24,6 +24,7 @@ from quorumquake.harness.system.aio import Framed
 BEGIN, GET, BATCH_GET, SCAN, LOCK, COMMIT, ROLLBACK, TIMESTAMP, CLOSE = range(9)
 COLLECT_GARBAGE, COUNT_OLD_VERSIONS, COMPACT, READ_REPLICA, SCAN_REVERSE = range(9, 14)
 DISTURB, HOLD, RESOLVE_LOCKS, RAW, FIND_SAFE_REPLICA, READ_SAFE_REPLICA, SWEEP_LOCKS = range(14, 21)
+SUBSCRIBE, RECEIVE, UNSUBSCRIBE, RESOLVE_EXPIRED, HOLD_GARBAGE, HIGHEST_SAFE_POINT = range(21, 27)
 
 # The kinds of writes.
 PUT, INSERT, DELETE = range(3)
@@ -45,12 +46,13 @@ class GoRequest(msgspec.Struct, array_like=True):
         id: the number of the reply; 0: none is wanted.
         operation: the code of the operation, such as ``GET`` or ``COMMIT``.
         client: the number of the logical client.
-        txn: the number of the transaction; 0: read from the snapshot at ``ts``.
+        txn: the number of the transaction or the subscription; 0: read from the snapshot at ``ts``.
         timeout_ms: the time limit.
         flags: the modes of the transaction or the snapshot.
-        ts: the timestamp of the snapshot, the safe point, or the seed of the faults.
+        ts: the timestamp of the snapshot, the safe point, the checkpoint, or the seed of the faults.
         limit: how many keys to scan; for ``READ_REPLICA`` the number of the replica; for ``COMMIT`` a deadline, in
-            percent of the usual duration of a commit; for ``RAW`` the position of the call in ``RAW_CALLS``.
+            percent of the usual duration of a commit; for ``RAW`` the position of the call in ``RAW_CALLS``; for
+            ``HOLD_GARBAGE`` the seconds.
         keys: the keys to read or lock; for a scan its start and its end.
         writes: kind, key and value of each write.
     """
@@ -79,7 +81,7 @@ class GoReply(msgspec.Struct, array_like=True):
         commit_ts: of a commit, 0 if nothing was written; for ``TIMESTAMP`` the timestamp, for ``COLLECT_GARBAGE`` the
             safe point, for ``COUNT_OLD_VERSIONS`` their number, for ``COMPACT`` that of the stores, for ``HOLD``
             that of the held requests, for ``RESOLVE_LOCKS`` that of the locks, for ``FIND_SAFE_REPLICA`` the safe
-            timestamp.
+            timestamp, for ``SUBSCRIBE`` the region, for ``HOLD_GARBAGE`` and ``HIGHEST_SAFE_POINT`` a safe point.
         mode: how client-go has committed the transaction.
         values: of the keys; of a scan or ``RAW``, keys and values in turn; of ``DISTURB``, faults and counts.
         sources: who answered the reads, one for each request to TiKV; for ``READ_REPLICA`` one for each key.

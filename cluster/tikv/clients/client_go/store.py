@@ -15,12 +15,14 @@ from typing import Any, BinaryIO, Final
 import msgspec
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
+from quorumquake.cluster.api.feed import FeedLock
 from quorumquake.cluster.api.raw import RAW_CALLS, RAW_READS, RawAnswer, RawPair
 from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, Disturbed
 from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go import process
 from quorumquake.cluster.tikv.clients.client_go.build import build_program, client_version
+from quorumquake.cluster.tikv.clients.client_go.feed import GoSubscription
 from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, GoProcess, GoReply, GoRequest
 from quorumquake.cluster.tikv.clients.client_go.transactions import (
     CALL_TIMEOUT_S,
@@ -208,7 +210,28 @@ class GoStore:
             with contextlib.suppress(errors.StoreError):
                 await self.call(self._used, self.request(process.CLOSE, timeout_s=ROLLBACK_TIMEOUT_S))
 
-    # For transactions and snapshots.
+    # The change feed. See ``cluster.api.feed.ChangeFeed``.
+
+    async def subscribe(self, start: bytes, end: bytes, checkpoint: int) -> GoSubscription:
+        """Ask the region of ``start`` for the commits above ``checkpoint``, with their old values."""
+        subscription = GoSubscription(self, next(self.stores.numbers))
+        await subscription.open(start, end, checkpoint)
+        return subscription
+
+    async def resolve_expired(self, start: bytes, end: bytes) -> list[FeedLock]:
+        """Resolve the expired locks of ``start <= key < end``; return the oldest that still hold the feed back."""
+        reply = await self.ask(process.RESOLVE_EXPIRED, keys=[start, end])
+        return [msgspec.msgpack.decode(each or b"", type=FeedLock) for each in reply.values]
+
+    async def hold_garbage(self, service: str, ts: int, seconds: int) -> int:
+        """Set a service safe point, or drop it with 0 seconds; return the lowest. It may be set despite an error."""
+        return (await self.ask(process.HOLD_GARBAGE, ts=ts, limit=seconds, keys=[service.encode()])).commit_ts
+
+    async def highest_safe_point(self) -> int:
+        """Return the highest safe point that the cluster or our keyspace has, or that TiDB has announced."""
+        return (await self.ask(process.HIGHEST_SAFE_POINT)).commit_ts
+
+    # For transactions, snapshots and subscriptions.
 
     def request(self, operation: int, txn: int = 0, timeout_s: float = CALL_TIMEOUT_S, **fields: Any) -> GoRequest:
         """Build a request of this client with a new id, without sending it."""

@@ -32,6 +32,12 @@ const (
 	opFindSafeReplica         // finds a replica from keys[0] to keys[1] whose safe timestamp is at least ts
 	opReadSafeReplica         // reads keys[2:] at ts from the replica with the address keys[0] and the route keys[1]
 	opSweepLocks              // resolves each expired lock from keys[0] to keys[1] once, and reports the outcomes
+	opSubscribe               // opens the subscription `txn` to the commits above ts from keys[0] to keys[1]
+	opReceive                 // returns the next messages of the subscription `txn`
+	opUnsubscribe             // closes the subscription `txn`, without a reply
+	opResolveExpired          // resolves the expired locks from keys[0] to keys[1], and returns the oldest others
+	opHoldGarbage             // sets the safe point of the service keys[0] to ts for `limit` seconds
+	opHighestSafePoint        // returns the timestamp up to which garbage may be collected
 )
 
 // The modes of a transaction or a snapshot, as in process.py.
@@ -50,7 +56,7 @@ type request struct {
 	id      uint64 // of the reply; 0: none is wanted
 	op      int
 	client  uint64 // a logical client, which connects at its first request
-	txn     uint64 // the transaction; 0: read from a snapshot at `ts`
+	txn     uint64 // the transaction or the subscription; 0: read from a snapshot at `ts`
 	timeout int64  // in milliseconds
 	flags   int
 	ts      uint64

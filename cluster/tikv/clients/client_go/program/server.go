@@ -34,14 +34,15 @@ var ofConnection = map[int]func(context.Context, *txnkv.Client, *request, *reply
 	opTimestamp: timestamp, opCollectGarbage: collectGarbage, opCountOldVersions: countOldVersions, opCompact: compact,
 	opResolveLocks: resolveLocks, opGet: readSnapshot, opBatchGet: readSnapshot, opScan: readSnapshot,
 	opScanReverse: readSnapshot, opFindSafeReplica: findSafeReplica, opReadSafeReplica: readSafeReplica,
-	opSweepLocks: sweepLocks,
+	opSweepLocks: sweepLocks, opResolveExpired: resolveExpired, opHoldGarbage: holdGarbage,
+	opHighestSafePoint: highestSafePoint,
 }
 
 // start lets a goroutine carry out the request.
 func (s *server) start(r *request) {
 	c := s.clients[r.client]
 	if c == nil {
-		c = &client{addresses: s.addresses}
+		c = &client{addresses: s.addresses, subscriptions: map[uint64]*subscription{}}
 		s.clients[r.client] = c
 	}
 	t := s.txns[r.txn]
@@ -61,7 +62,12 @@ func (s *server) start(r *request) {
 		go s.answer(background, r, faults.disturb)
 	case r.op == opHold:
 		s.answer(background, r, faults.setHeld) // in order, and it never waits
+	case r.op == opSubscribe || r.op == opReceive || r.op == opUnsubscribe:
+		s.startFeed(c, r)
 	case r.op == opClose:
+		for _, each := range c.subscriptions {
+			each.close()
+		}
 		delete(s.clients, r.client)
 		go s.answer(background, r, c.close)
 	case r.txn == 0:
@@ -112,6 +118,8 @@ type client struct {
 	raw       *rawkv.Client  // instead of `kv`
 	faulty    *faultyClient  // the RPC client of `kv` or `raw`
 	open      sync.WaitGroup // its transactions that have not ended
+
+	subscriptions map[uint64]*subscription // only server.start uses it
 }
 
 // connect returns the connection, and makes it if there is none.
