@@ -70,6 +70,7 @@ nav:
       - how-to/deep.md
       - how-to/explore-docker.md
       - how-to/past-bugs.md
+      - how-to/change-feed.md
       - how-to/fuzz.md
       - how-to/long-runs.md
       - how-to/zones.md

@@ -19,6 +19,7 @@ import msgspec
 from quorumquake.checkers.feed.checker import FeedChecker
 from quorumquake.harness.core import feed
 from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.history import History
 
@@ -72,12 +73,13 @@ def entries(transfers: int) -> Iterator[feed.Entry]:
 
 
 def main(events: str = "1000000") -> None:
+    history = History.from_ops([Op(0, 0, 0, INVOKE, "read", None)])  # only an anomaly needs it
     with tempfile.TemporaryFile() as file:
         file.writelines(msgspec.json.encode(entry) + b"\n" for entry in entries(int(events) // 4))
         size = file.tell()
         file.seek(0)
         started = time.process_time()
-        verdict = FeedChecker(lambda: file, 100 * len(KEYS)).check(History.from_ops([]), CheckContext())
+        verdict = FeedChecker(lambda: file, 100 * len(KEYS)).check(history, CheckContext())
         took = time.process_time() - started
     if verdict.valid is not True:
         sys.exit(f"the record must be valid: {verdict.note or verdict.anomalies[0].explanation}")

@@ -1,12 +1,13 @@
 """Judges the record of the change feed in one pass.
 
-An acknowledgement or a read can come after the feed has resolved its timestamp. So the check keeps the last minutes,
+An acknowledgement or a read can come after the feed has resolved its timestamp. So the check keeps the last minute,
 and judges and forgets what lies before them. It does not trust the subscriber: only timestamps that the record shows
 to be subscribed without a gap, and above every safe point, can make an anomaly.
 """
 
 from __future__ import annotations
 
+from codecs import BOM_UTF8
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from typing import Any, Final, cast
@@ -24,9 +25,10 @@ from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
+from quorumquake.harness.system.tuning import no_garbage_collection
 
 NAME: Final = "change-feed"
-KEPT_NS: Final = 120 * SECOND  # far longer than an operation may take
+KEPT_NS: Final = 60 * SECOND  # three times as long as an operation may take
 POINTS: Final = 400  # of a curve in the report
 _LAST_TS: Final = 1 << 64
 
@@ -50,7 +52,8 @@ class FeedChecker:
         del context
         reading = _Reading(self._bank_total)
         try:
-            reading.read(self._lines())
+            with no_garbage_collection():
+                reading.read(self._lines())
         except OSError as error:
             reading.doubt = f"the record of the change feed cannot be read: {error.strerror or error}"
         details = reading.finish()
@@ -75,6 +78,7 @@ class _Reading:
         self._open: dict[int, Subscription] = {}
         self._closed: list[Subscription] = []  # those that have resolved a timestamp which is not judged yet
         self._safe_point = 0
+        self._events = 0
         self._resolved: deque[tuple[int, int]] = deque()  # the time, and the lowest resolved timestamp then
         self._unresolved: deque[feed.Tick] = deque()
         self._lags: list[tuple[int, int]] = []
@@ -98,8 +102,8 @@ class _Reading:
         }
         for number, line in enumerate(lines, 1):
             try:
-                if line := line.removeprefix(b"\xef\xbb\xbf").strip():
-                    entry = decode(line)
+                if not line.isspace():
+                    entry = decode(line if number > 1 else line.removeprefix(BOM_UTF8))
                     handlers[type(entry)](entry)
             except (msgspec.DecodeError, UnicodeDecodeError, _Unusable) as error:
                 self.doubt = f"the record of the change feed is unusable from line {number:,} on: {error}"
@@ -151,7 +155,7 @@ class _Reading:
             raise _Unusable(f"it lacks message {source.messages} of {source}")
         source.messages += 1
         opened = source.opened
-        self._counts["events"] += len(message.rows)
+        self._events += len(message.rows)
         for row in source.take(message.rows):
             if row.commit_ts > opened.checkpoint and opened.start <= row.key < opened.end:
                 self._commits.deliver(row, source)
@@ -179,7 +183,7 @@ class _Reading:
         if not self._resolved or self._resolved[-1][1] < resolved_ts:
             self._resolved.append((now, resolved_ts))
             self._copy.add_resolved(resolved_ts, now)
-        if self._resolved[0][0] < now - KEPT_NS * 5 // 4:  # judge half a minute at once
+        if self._resolved[0][0] < now - KEPT_NS * 3 // 2:  # judge half a minute at once
             while self._resolved and self._resolved[0][0] < now - KEPT_NS:
                 _, resolved_ts = self._resolved.popleft()
             self._judge(resolved_ts)
@@ -209,12 +213,11 @@ class _Reading:
         self.doubt = self.doubt or self._why_incomplete(resolved_ts, slowest_key)
         counts = self._counts
         expected = self._bank_total or 0
-        details = {
-            name: counts[name] for name in ("commits", "judged", "events", "subscriptions", "late_subscriptions")
-        }
+        details = {name: counts[name] for name in ("commits", "judged", "subscriptions", "late_subscriptions")}
         return {
             **details,
             **({} if self.doubt or self.found.counts else {MEASURED: _all_arrived(counts["commits"])}),
+            "events": self._events,
             "snapshots": self._copy.snapshots,
             "endings": dict(self._endings.most_common()),
             "lags_ns": _thinned(self._lags, 0),

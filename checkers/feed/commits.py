@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
+from typing import Final
 
 import msgspec
 
 from quorumquake.checkers.feed.findings import Findings, shown
 from quorumquake.checkers.feed.subscriptions import Subscription
 from quorumquake.harness.core.feed import ABSENT, Attempt, Outcome, Row
+
+COMMIT_TS: Final = attrgetter("commit_ts")
 
 
 class Write(msgspec.Struct, gc=False):
@@ -63,8 +67,9 @@ class Commits:
         start_ts = attempt.start_ts
         if start_ts in self._txns:
             return False
-        due = (key for key in attempt.writes if key not in attempt.optional)
-        writes = {key: Write(key, attempt.writes[key], start_ts, self.now_ns) for key in due}
+        writes = {key: Write(key, value, start_ts, self.now_ns) for key, value in attempt.writes.items()}
+        for key in attempt.optional:
+            writes.pop(key, None)
         self._txns[start_ts] = _Txn(writes, attempt.optional or ())
         return True
 
@@ -83,7 +88,7 @@ class Commits:
 
     def deliver(self, row: Row, source: Subscription) -> None:
         """Compare a commit that a subscription received with what its transaction wrote."""
-        if row.commit_ts <= max(self._taken_ts, self.first_ts) and row.start_ts not in self._txns:
+        if row.start_ts not in self._txns and row.commit_ts <= max(self._taken_ts, self.first_ts):
             return  # a repeat of a commit that was judged and forgotten
         value = ABSENT if row.is_delete else row.value
         write = self._write_of(row, value, source)
@@ -123,16 +128,17 @@ class Commits:
         self._found.report(name, row.start_ts, self.now_ns, f"{sent}, {objection}.")
 
     def take_until(self, ts: int) -> list[Write]:
-        """Forget the transactions that ended up to ``ts``, and return what they wrote after the first snapshot."""
+        """Forget the transactions that ended up to ``ts``; return their writes after the first snapshot, in order."""
         self._taken_ts = ts
         taken: list[Write] = []
-        for start_ts, txn in list(self._txns.items()):
-            if 0 < txn.commit_ts <= ts or (txn.has_failed and start_ts <= ts):
+        for start_ts in [each for each in self._txns if each <= ts]:
+            txn = self._txns[start_ts]
+            if 0 < txn.commit_ts <= ts or txn.has_failed:
                 del self._txns[start_ts]
                 for write in txn.writes.values() if txn.commit_ts > self.first_ts else ():
                     write.commit_ts = txn.commit_ts
                     taken.append(write)
-        return taken
+        return sorted(taken, key=COMMIT_TS)
 
     def undecided(self) -> dict[tuple[str, str], Write]:
         """Return the puts of which neither a client nor the feed knows the outcome, by key and value."""
@@ -142,17 +148,28 @@ class Commits:
 
 def report_missing(writes: list[Write], subscriptions: Iterable[Subscription], found: Findings) -> None:
     """Report each write that a subscription of its key had not delivered when its resolved timestamp passed it."""
-    by_key = sorted(writes, key=attrgetter("key"))
-    keys = [write.key for write in by_key]
+    by_key: defaultdict[str, list[Write]] = defaultdict(list)
+    for write in writes:
+        by_key[write.key].append(write)
+    keys = sorted(by_key)
     missing: dict[tuple[int, str], tuple[Write, Subscription]] = {}
     for source in subscriptions:
-        opened = source.opened
-        for write in by_key[bisect_left(keys, opened.start) : bisect_left(keys, opened.end)]:
-            is_due = opened.checkpoint < write.commit_ts <= source.position
-            if is_due and all(sender is not source for sender, _ in write.deliveries):
-                missing.setdefault((write.commit_ts, write.key), (write, source))
+        for key in keys[bisect_left(keys, source.opened.start) : bisect_left(keys, source.opened.end)]:
+            for write in _missed_by(source, by_key[key]):
+                missing.setdefault((write.commit_ts, key), (write, source))
     for _, (write, source) in sorted(missing.items()):
         passed = f"{source} went from the checkpoint {source.opened.checkpoint} to the resolved timestamp"
         why = source.unusable.get((write.key, write.start_ts), "Its commit never came.")
         sentence = f"{passed} {source.position} without {write}. {why}"
         found.report("feed-missing-write", write.start_ts, write.time_ns, sentence)
+
+
+def _missed_by(source: Subscription, writes: list[Write]) -> Iterator[Write]:
+    """Yield those of a key's writes, which are in order, that the subscription owed and did not deliver."""
+    first = bisect_right(writes, source.opened.checkpoint, key=COMMIT_TS)
+    for write in writes[first : bisect_right(writes, source.position, key=COMMIT_TS)]:
+        for sender, _ in write.deliveries:
+            if sender is source:
+                break
+        else:
+            yield write

@@ -3,27 +3,26 @@
 from __future__ import annotations
 
 import re
-from bisect import bisect_left, insort
+from bisect import bisect_left, bisect_right, insort
 from collections import Counter
 from collections.abc import Mapping
-from operator import itemgetter
-from typing import Final, NamedTuple
+from typing import Any, Final
 
-from quorumquake.checkers.feed.commits import Write
+import msgspec
+
+from quorumquake.checkers.feed.commits import COMMIT_TS, Write
 from quorumquake.checkers.feed.findings import Findings, shown
 from quorumquake.harness.core.feed import ABSENT, Began, Read, Row
 
 _BALANCE: Final = re.compile(r"'balance':(-?\d+),")  # at the head of an account's record
 
 
-class _Snapshot(NamedTuple):
-    read: Read
-    time_ns: int
+class _Look(msgspec.Struct, gc=False):
+    """A comparison with a read, or else a count of the money, which follows the commits up to ``commit_ts``."""
 
-
-class _Resolved(NamedTuple):
-    ts: int
+    commit_ts: int
     time_ns: int
+    read: Read | None = None
 
 
 class Money:
@@ -31,23 +30,22 @@ class Money:
 
     def __init__(self, expected: int) -> None:
         self.expected = expected
+        self._balances: dict[str, int] = {}
         self._totals: Counter[str] = Counter()  # by suffix
         self._in_use: set[str] = set()  # a set-up may take several commits, so a total counts from the first transfer
         self._unreadable: set[str] = set()
 
-    def change(self, key: str, old: str, new: str) -> None:
-        """Replace an account's record."""
+    def update(self, key: str, value: str) -> None:
+        """Take an account's current record."""
         epoch = key.partition("/")[2]
-        self._totals[epoch] += self._balance(new, epoch) - self._balance(old, epoch)
-        if old not in (ABSENT, new):
-            self._in_use.add(epoch)
-
-    def _balance(self, value: str, epoch: str) -> int:
-        if match := _BALANCE.search(value):
-            return int(match[1])
-        if value != ABSENT:
+        match = _BALANCE.search(value)
+        if value and not match:
             self._unreadable.add(epoch)
-        return 0
+        balance = int(match[1]) if match else 0
+        if self._balances.get(key, balance) != balance:
+            self._in_use.add(epoch)
+        self._totals[epoch] += balance - self._balances.get(key, 0)
+        self._balances[key] = balance
 
     def total(self) -> int | None:
         """Return the total that is furthest from the expected one; None before the first transfer."""
@@ -70,63 +68,55 @@ class Copy:
         self.totals: list[tuple[int, int]] = []
         self._found = found
         self._money = None if bank_total is None else Money(bank_total)
-        self._values: dict[str, str] = {}
-        self._keys: list[str] = []  # those of ``_values``, in order
+        self._values = dict(began.values)
+        self._keys = sorted(began.values)  # those of ``_values``
+        self._uncounted = set(began.values)  # the keys that changed since the money was counted
         self._versions = dict(began.values)  # by the known commits, whether or not the feed had them
-        self._changes: list[tuple[int, Row]] = []
-        self._looks: list[tuple[int, _Snapshot | _Resolved]] = []
+        self._changes: list[Row] = []
+        self._looks = [_Look(began.ts, 0)]
         self._undecided: Mapping[tuple[str, str], Write] = {}
         self._reported: dict[str, tuple[str, str]] = {}  # the last difference of each key
-        for key, value in began.values.items():
-            self._set(key, value)
 
     def add_commit(self, row: Row) -> None:
         """Plan to apply a commit that the feed has delivered."""
         if row.commit_ts > self.ts:
-            self._changes.append((row.commit_ts, row))
+            self._changes.append(row)
 
     def add_read(self, read: Read, time_ns: int) -> None:
         """Plan a comparison with a snapshot, unless the copy has passed it."""
         if read.ts >= self.ts:
-            self._looks.append((read.ts, _Snapshot(read, time_ns)))
+            self._looks.append(_Look(read.ts, time_ns, read))
 
     def add_resolved(self, ts: int, time_ns: int) -> None:
         """Plan to count the money at the lowest resolved timestamp of all ranges."""
-        self._looks.append((ts, _Resolved(ts, time_ns)))
+        self._looks.append(_Look(ts, time_ns))
 
     def replay(self, until_ts: int, writes: list[Write], undecided: Mapping[tuple[str, str], Write]) -> None:
-        """Advance to a timestamp that all ranges have resolved. ``writes`` are the known commits up to there."""
+        """Advance to a timestamp that all ranges have resolved. ``writes`` are the commits up to there, in order."""
         self._undecided = undecided
-        known = [(write.commit_ts, write) for write in writes if write.commit_ts > self.ts]
-        steps = [step for step in (*known, *self._changes, *self._looks) if step[0] <= until_ts]
-        self._changes = [step for step in self._changes if step[0] > until_ts]
-        self._looks = [step for step in self._looks if step[0] > until_ts]
-        for _, step in sorted(steps, key=itemgetter(0)):  # stable, so a snapshot shows a commit at its own timestamp
-            if isinstance(step, Row):
-                self._set(step.key, ABSENT if step.is_delete else step.value)
-            elif isinstance(step, Write):
-                self._check_old_values(step)
-            elif isinstance(step, _Snapshot):
-                self._compare(*step)
+        for write in writes:
+            if write.commit_ts > self.ts:
+                self._check_old_values(write)
+        steps = [*_take_until(self._changes, until_ts), *_take_until(self._looks, until_ts)]
+        for step in sorted(steps, key=COMMIT_TS):  # stable, so a snapshot shows a commit at its own timestamp
+            if type(step) is Row:
+                self._apply(step)
+            elif step.read:
+                self._compare(step.read, step.time_ns)
             else:
-                self._count_money(*step)
+                self._count_money(step.commit_ts, step.time_ns)
         self.ts = until_ts
 
-    def _set(self, key: str, value: str) -> None:
-        old = self._values.pop(key, ABSENT)
-        if value:
-            self._values[key] = value
-        if value and not old:
+    def _apply(self, row: Row) -> None:
+        key = row.key
+        self._uncounted.add(key)
+        if key not in self._values:
             insort(self._keys, key)
-        elif old and not value:
-            del self._keys[bisect_left(self._keys, key)]
-        if self._money:
-            self._money.change(key, old, value)
+        self._values[key] = ABSENT if row.is_delete else row.value
 
     def _check_old_values(self, write: Write) -> None:
-        before = self._versions.pop(write.key, ABSENT)
-        if write.value:
-            self._versions[write.key] = write.value
+        before = self._versions.get(write.key, ABSENT)
+        self._versions[write.key] = write.value
         for source, old_value in write.deliveries:
             if old_value != before:
                 sentence = (
@@ -138,8 +128,13 @@ class Copy:
 
     def _compare(self, read: Read, time_ns: int) -> None:
         self.snapshots += 1
-        in_range = self._keys[bisect_left(self._keys, read.start) : bisect_left(self._keys, read.end)]
-        for key, value in (dict.fromkeys(in_range, ABSENT) | read.values).items():
+        seen = read.values
+        if read.end:
+            in_range = self._keys[bisect_left(self._keys, read.start) : bisect_left(self._keys, read.end)]
+            seen = dict.fromkeys(in_range, ABSENT) | seen
+        if seen.items() <= self._values.items():
+            return
+        for key, value in seen.items():
             copied = self._values.get(key, ABSENT)
             if copied != value and self._reported.get(key) != (copied, value):
                 self._reported[key] = copied, value
@@ -156,10 +151,23 @@ class Copy:
         return f" The first value is that of {write}, which had an unknown outcome and is not in the feed."
 
     def _count_money(self, ts: int, time_ns: int) -> None:
-        if self._money is None or (total := self._money.total()) is None:
+        changed, self._uncounted = self._uncounted, set()
+        if self._money is None:
+            return
+        for key in changed:
+            self._money.update(key, self._values[key])
+        if (total := self._money.total()) is None:
             return
         expected = self._money.expected
         if total not in (expected, self.totals[-1][1] if self.totals else expected):
             sentence = f"at the resolved timestamp {ts}, the copy's accounts hold {total:,} instead of {expected:,}."
             self._found.report("feed-wrong-total", 0, time_ns, sentence)
         self.totals.append((time_ns, total))
+
+
+def _take_until(steps: list[Any], ts: int) -> list[Any]:
+    """Remove the steps up to a timestamp from the list, and return them in order."""
+    steps.sort(key=COMMIT_TS)
+    taken = steps[: bisect_right(steps, ts, key=COMMIT_TS)]
+    del steps[: len(taken)]
+    return taken
