@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol
 
 from quorumquake.cluster.api import Store
@@ -32,15 +32,19 @@ class FeedConnection:
     """The client, the record and the tasks of a subscriber.
 
     Attributes:
+        name_at: returns the name of the store at an address.
         numbers: the numbers of new subscriptions.
         newest_ts: the newest timestamp from PD.
         ended: is set when a task fails, or when the work is done.
         failure: the first error of a task.
     """
 
-    def __init__(self, store: FeedStore, record: FeedRecord, *, others_may_collect: bool) -> None:
+    def __init__(
+        self, store: FeedStore, record: FeedRecord, *, others_may_collect: bool, name_at: Callable[[str], str] = str
+    ) -> None:
         self.store = store
         self.record = record
+        self.name_at = name_at
         self.numbers = itertools.count()
         self.newest_ts = 0
         self.ended = asyncio.Event()

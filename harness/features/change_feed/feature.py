@@ -84,7 +84,12 @@ class FeedWatch(Feature):
             store = cast("FeedStore", self._connect(stack))
             service = f"quorumquake-{record.prefix.split(b'/')[2].decode()}"
             hold = None if choice.owned else ServiceSafePoint(store, service, run.warn)
-            connection = FeedConnection(store, record, others_may_collect=choice.real_tikv and not choice.new_servers)
+            connection = FeedConnection(
+                store,
+                record,
+                others_may_collect=choice.real_tikv and not choice.new_servers,
+                name_at=facilities_of(run.cluster).name_at,
+            )
             self._subscriber = Subscriber(connection, Streams(self.spec.seed)("change feed"), hold)
             stack.push_async_callback(self._subscriber.close)
             await self._subscriber.begin()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from quorumquake.cluster.api.errors import StoreError
@@ -86,7 +86,9 @@ class Follower:
             self.pieces.remove(piece)
             self._tasks.pop(piece).cancel(reason)
         slowest = min(neighbours, key=lambda piece: piece.position)
-        self._insert(place, Piece(neighbours[0].start, neighbours[-1].end, slowest.position, slowest.advanced_s))
+        whole = replace(slowest, start=neighbours[0].start, end=neighbours[-1].end, error=reason)
+        whole.is_live = whole.has_resolved = False
+        self._insert(place, whole)
 
     async def _follow(self, piece: Piece) -> None:
         pause_s = FIRST_PAUSE_S
@@ -122,7 +124,7 @@ class Follower:
             self._insert(self.pieces.index(piece) + 1, rest)
         number = piece.subscription = next(self._connection.numbers)
         piece.region = subscription.region
-        piece.store = subscription.store
+        piece.store = self._connection.name_at(subscription.store)
         start, end = self._record.text(piece.start), self._record.text(piece.end)
         self._record.add(Opened(number, start, end, piece.position, piece.region, piece.store, self._is_late))
         try:
@@ -147,11 +149,15 @@ class Follower:
                 initializes = any(row.kind == "initialized" for row in message.rows)
                 if initializes:
                     await self._connection.note_safe_point()
-                rows = [self._recorded(row) for row in message.rows]
+                rows = [self._recorded(row) for row in message.rows if self._is_ours(row)]
                 self._record.add(Received(piece.subscription, next(numbers), rows, message.resolved_ts))
                 if piece.is_live and message.resolved_ts:
                     _advance(piece, message.resolved_ts)
                 piece.is_live |= initializes
+
+    def _is_ours(self, row: FeedRow) -> bool:
+        """Return False for the data of others, which a store may send because it shares our region."""
+        return row.kind == "initialized" or row.key.startswith(self._record.prefix)
 
     def _recorded(self, row: FeedRow) -> Row:
         key = self._record.text(row.key)

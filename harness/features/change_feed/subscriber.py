@@ -148,7 +148,7 @@ class Subscriber:
         piece = self._follower.slowest
         where = f"region {piece.region} on {piece.store}" if piece.store else f"the region of {_shown(piece.start)}"
         stands = f"the feed of {where} has stood at {piece.position} for {now_s() - piece.advanced_s:.0f} s"
-        if not piece.is_live:
+        if not piece.locks and not piece.is_live:
             return f"{stands}, and has no initialized subscription ({piece.error or SILENT})"
         if not piece.locks:
             return f"{stands}, although no lock was found there"

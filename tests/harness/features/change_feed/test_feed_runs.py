@@ -1,0 +1,87 @@
+"""Whole runs with ``--change-feed``."""
+
+import pytest
+
+from quorumquake.cluster.sim.client_feed import SimChangeFeed
+from quorumquake.harness.campaigns.shrink import simulate_and_judge
+from quorumquake.harness.check.whole_run import check_run
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.features.change_feed import follower
+from quorumquake.harness.features.change_feed.connection import now_s
+from quorumquake.harness.history.run_folder import FEED, RunFolder
+from quorumquake.harness.run.live import record_run
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.run import run
+from quorumquake.harness.run.stored import check_of
+from tests.support.forked import quorumquake
+
+NAME = "change-feed"
+
+
+def spec(workload="bank", **options):
+    return make_spec(workload, **{"change_feed": True, "seed": 0, "time_limit": 30, "rate": 15, **options})
+
+
+def not_valid(results):
+    return {each.checker: each.valid for each in results.verdicts if each.valid is not True}
+
+
+@pytest.mark.long
+def test_a_seed_gives_the_same_record_in_a_folder_and_in_memory(tmp_path):
+    asked = spec(deep=True, time_limit=40)
+    folder = RunFolder(tmp_path)
+    record_run(plan_run(asked), folder)
+    results, history = simulate_and_judge(asked)
+    assert not_valid(check_run(check_of(asked), folder)[0]) == not_valid(results) == {}
+    assert folder.feed.read_bytes() == b"".join(history.attachments[FEED])
+    assert {"dropped", "joined"} <= results.details_of(NAME)["endings"].keys()
+    assert results.details_of(NAME)["late_subscriptions"]
+
+    folder.feed.unlink()
+    assert not_valid(check_run(check_of(asked), folder)[0]) == {NAME: "unknown"}
+    assert not_valid(check_run(check_of(asked), folder, in_progress=True)[0]) == {}
+
+
+@pytest.mark.long
+def test_the_feed_covers_all_epochs(tmp_path):
+    finished = run(plan_run(spec(epoch_size=100, nemesis="none", time_limit=20, out=str(tmp_path))))
+    assert not_valid(finished.results) == {}
+    assert finished.results.details_of(NAME)["judged"]
+    assert b'"00000000/1/"' in finished.folder.feed.read_bytes()
+
+
+@pytest.mark.long
+def test_deep_garbage_collection_waits_for_a_feed_that_lags(monkeypatch):
+    advance = follower._advance
+    monkeypatch.setattr(follower, "_advance", lambda *what: None if 15 < now_s() < 50 else advance(*what))
+    results, history = simulate_and_judge(spec(deep=True, nemesis="none", time_limit=60, rate=5))
+    assert not_valid(results) == {}
+    in_force = [op.value["in_force"] for op in history.nemesis_ops() if "in_force" in op.value]
+    assert 1 < len(set(in_force)) < len(in_force) - 3
+
+
+def test_a_failure_of_the_subscriber_leaves_only_the_feed_unknown(monkeypatch):
+    monkeypatch.setattr(SimChangeFeed, "subscribe", lambda *_: 1 / 0)
+    assert not_valid(simulate_and_judge(spec(nemesis="none", time_limit=3, rate=75))[0]) == {NAME: "unknown"}
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        ({"workload": "tso"}, "tso"),
+        ({"commit": "pipelined"}, "pipelined"),
+        ({"target": "http://127.0.0.1:1"}, "--target"),
+        ({"cluster": "postgresql://127.0.0.1:1/bank"}, "SQL"),
+        ({"cluster": "pd://127.0.0.1:1", "client": "tikv-client"}, "client-go"),
+        ({"cluster": "pd://127.0.0.1:1", "client": "client-go", "workload": "raw"}, "raw"),
+    ],
+)
+def test_what_cannot_work_is_refused(options, reason):
+    with pytest.raises(UsageError, match=f"--change-feed.*{reason}"):
+        plan_run(spec(**options))
+
+
+def test_a_dry_run_announces_the_service_safe_point_only_for_the_cluster_of_a_user():
+    words = ("run", "bank", "--change-feed", "--dry-run")
+    assert "service safe point" in quorumquake(*words, "--cluster", "pd://127.0.0.1:1", "--client", "client-go").stderr
+    assert "service safe point" not in quorumquake(*words).stderr
