@@ -36,7 +36,7 @@ class Bug(Struct, frozen=True):
     Attributes:
         name: the value of ``--bug``.
         summary: what is wrong, in one sentence.
-        seen_in: a real bug of this kind.
+        seen_in: a real bug of this kind, if one is known.
         expects: the workload must report at least one of these anomalies. Written before the bug was first run.
         needs: nemeses without which the bug has no effect.
         workload: the workload that detects the bug.

@@ -5,10 +5,20 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from quorumquake.cluster.sim.bugs import clients, pd, pessimistic_locks, raft, reads, regions, scans, transactions
+from quorumquake.cluster.sim.bugs import (
+    change_feed,
+    clients,
+    pd,
+    pessimistic_locks,
+    raft,
+    reads,
+    regions,
+    scans,
+    transactions,
+)
 from quorumquake.cluster.sim.bugs.bug import Bug
 
-_MODULES: Final = (transactions, pessimistic_locks, clients, reads, raft, regions, scans, pd)
+_MODULES: Final = (transactions, pessimistic_locks, clients, reads, raft, regions, scans, pd, change_feed)
 BUGS: Final[Mapping[str, Bug]] = {
     bug.name: bug for module in _MODULES for bug in vars(module).values() if isinstance(bug, Bug)
 }

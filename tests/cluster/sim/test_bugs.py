@@ -21,6 +21,7 @@ SCENARIOS = Path(__file__).parents[2] / "scenarios"
 FOUND_BUGS = (SCENARIOS / "README.md").read_text()
 AT_ONCE = """skip-write-conflict drop-secondary conflict-with-itself committed-twice locked-after-commit read-skips-lock
     commit-reported-failed async-lock-skipped old-read-index lease-after-merge read-after-split read-from-destroyed"""
+TOO_SHORT_FOR_FEED = "the change feed did not advance before the main phase ended"
 SHORTER = {
     **{bug: {"time_limit": 4} for bug in AT_ONCE.split()},
     "read-index-skips-locks": {"time_limit": 8},
@@ -41,8 +42,9 @@ def names_of(results):
 
 
 def undecided(results):
-    """The checkers that have no verdict. Coverage has none on a run that is this short."""
-    return {verdict.checker for verdict in results.verdicts if verdict.valid == "unknown"} - {"coverage"}
+    """The checkers that have no verdict. Coverage has none on a run that is this short, and the feed may have none."""
+    unknown = [verdict for verdict in results.verdicts if verdict.valid == "unknown"]
+    return {verdict.checker for verdict in unknown if TOO_SHORT_FOR_FEED not in verdict.note} - {"coverage"}
 
 
 def documented_run(bug):
