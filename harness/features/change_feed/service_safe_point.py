@@ -41,9 +41,15 @@ class ServiceSafePoint:
             return
         await asyncio.gather(shield(self._request), return_exceptions=True)  # a late request would set it again
         try:
-            await self._store.hold_garbage(self._service, self._ts, 0)
+            await self._ask_to_drop()
         except StoreError as error:
             self._warn(
                 f"cannot drop the service safe point {self._service} ({error}); it expires within {LIFETIME_S} s"
             )
         self._request = None
+
+    async def _ask_to_drop(self) -> None:
+        try:
+            await self._store.hold_garbage(self._service, self._ts, 0)
+        except StoreError:  # Ctrl-C also ends the process of client-go, and the next call starts a new one
+            await self._store.hold_garbage(self._service, self._ts, 0)

@@ -157,9 +157,7 @@ class RecordedTxn(RecordedReads):
         if not (writes := self._record.values(pairs)):
             return await self.inner.commit()
         undone = self._record.values((key, value) for key, value in pairs if value is None and key in self._inserted)
-        if self.inner.start_ts is None:  # client-go reveals it with the first reply
-            await self.inner.learn_start_ts()
-        start_ts = self.inner.start_ts
+        start_ts = self.inner.start_ts or await self.inner.learn_start_ts()  # client-go reveals it with a reply
         try:
             self._record.add(Attempt(start_ts, writes, list(undone)))
         except OSError as error:

@@ -36,3 +36,10 @@ def test_client_processes_record_each_commit_that_the_feed_must_send(standin, ju
     results, history = judged(workload="set", change_feed=True, **options)
     assert [each.checker for each in results.verdicts if each.valid is False] == ["change-feed"], results.verdicts
     assert results.details_of("change-feed")["judged"] == sum("commit_ts" in (op.ext or {}) for op in history.ops())
+
+
+def test_a_store_without_a_feed_is_named(standin, judged):
+    results, _ = judged(workload="set", change_feed=True, cluster=standin.url, client="client-go", time_limit=2)
+    (verdict,) = (each for each in results.verdicts if each.checker == "change-feed")
+    assert verdict.valid == "unknown"
+    assert "has no change feed" in verdict.note
