@@ -61,7 +61,6 @@ _WEIGHTS: Final = {
 }
 # Failpoints need a special build, a power loss keeps finding one bug of PD (docs/findings.md), and rounds lack zones.
 _NOT_USUAL: Final = (FAILPOINTS, "power-loss", "zone-loss")
-_FEED_SINCE: Final = (6, 5, 0)  # the subscriber follows the protocol of recent releases
 
 _FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round
 _FRESH_ONE_IN: Final = 2  # later rounds are drawn anew, so that the search does not stay near its first rounds
@@ -154,11 +153,10 @@ def _open_options(workload: str, given: Mapping[str, Any]) -> Choices:
     traits = traits_of(workload_class(workload))
     if traits.has_transactions:
         choices |= OF_TRANSACTIONS
-    if given.get("commit") == "pipelined":  # it decides how transactions lock
+    if given.get("commit") == "pipelined":  # it decides how transactions lock, and TiCDC does not support it
         choices.pop("locks", None)
-    version = given.get("version", SERVERS["version"].default)
-    if given.get("commit") == "pipelined" or is_older(version, _FEED_SINCE):
         choices.pop("change-feed", None)
+    version = given.get("version", SERVERS["version"].default)
     impossible = [mode for mode, since in MODES_SINCE.items() if is_older(version, since)]
     if traits.reach_ms or "stale" in traits.own_modes:  # the workload chooses its own timestamps
         impossible.append("safe-ts")
