@@ -199,7 +199,8 @@ TRIALS = {
         needs=(second_version,),
     ),
     "own-cluster": OnOwnCluster(
-        "quorumquake run bank --seed 1 --keyspace DEFAULT --nemesis partition,kill,pause,schedule --time-limit 80",
+        "quorumquake run bank --seed 1 --keyspace DEFAULT --nemesis partition,kill,pause,schedule --time-limit 80 "
+        "--change-feed",
         needs=(local_engine, compose),
         also=metrics_read,
     ),
