@@ -260,7 +260,7 @@ def _general_sentences(anomalies: Sequence[Anomaly], results: Results) -> list[s
     found = [f"The checkers found {count(number, 'such anomaly', 'such anomalies')} in all."] if number > 1 else []
     if entry is None or name == "slow-recovery":
         return [own, *found]
-    if _is_about_money(name) or entry.checkers == "change-feed":
+    if _is_about_money(name):
         return [entry.sentence, *found, own]
     return [entry.sentence, *found]
 
