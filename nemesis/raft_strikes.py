@@ -57,6 +57,7 @@ class TriggeredHandOver(Triggered):
     first_percent = 60
     every_ns = 15 * SECOND
     percent_beside_all = 60
+    slows = False  # it holds one type of message in one region, and its retries would keep all aimed faults waiting
     holds_ms = (0, 50)
     lasts_ms = (200,)
 

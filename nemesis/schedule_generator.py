@@ -144,7 +144,7 @@ class ScheduleGenerator:
         kind = FAULTS[fault.kind]
         others = [FAULTS[self._faults[op.value["id"]].kind] for op in starting]
         if kind.needs_calm:
-            is_disturbed = bool(self._disruptions) or not self._clients.recovered
+            is_disturbed = bool(self._disruptions) or not self._clients.most_recovered
             return is_disturbed or any(each.needs_calm or each.recovery_ms or each.slows for each in others)
         if not self._real or not kind.recovery_ms:
             return False
@@ -266,6 +266,11 @@ class ClientRecovery:
     def recovered(self) -> bool:
         """Whether every client thread has had a successful operation since the last disruption."""
         return len(self._recovered) >= self.count
+
+    @property
+    def most_recovered(self) -> bool:
+        """Whether at least half have. Under faults of requests and Raft messages, some client always waits."""
+        return 2 * len(self._recovered) >= self.count
 
     def disturb(self, now: int) -> None:
         """Mark all clients as not recovered, because a disruptive step began or ended."""

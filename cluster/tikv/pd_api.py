@@ -28,6 +28,7 @@ from quorumquake.harness.core.errors import UsageError
 T = TypeVar("T")
 
 _PAUSE_S: Final = 0.1
+_LONGEST_PAUSE_S: Final = 0.5  # under churn, several faults wait at once, and their questions take CPU from the servers
 _GROUP: Final = 8
 _OWN_SAFE_POINT: Final = ("keyspace_level", "keyspace_level_gc", "v2")  # in a keyspace's config, by version of PD
 _EVICT: Final = "evict-leader-scheduler"
@@ -126,6 +127,7 @@ async def until(ask: Callable[[], Awaitable[T]], holds: Callable[[T], bool], lim
     """
     deadline = time.monotonic() + limit_s
     last: T | None = None
+    pause_s = _PAUSE_S
     while time.monotonic() < deadline:
         try:
             last = await ask()
@@ -133,7 +135,8 @@ async def until(ask: Callable[[], Awaitable[T]], holds: Callable[[T], bool], lim
             last = None
         if last is not None and holds(last):
             break
-        await asyncio.sleep(_PAUSE_S)
+        await asyncio.sleep(pause_s)
+        pause_s = min(pause_s * 1.2, _LONGEST_PAUSE_S)
     return last
 
 

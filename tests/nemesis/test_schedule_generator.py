@@ -190,3 +190,18 @@ def test_a_fault_keeps_its_time_beside_an_idle_client_only_if_it_does_not_await_
 
     assert begins_in_time(awaits_clients=False)
     assert not begins_in_time(awaits_clients=True)
+
+
+@pytest.mark.parametrize(
+    ("beside", "successes", "begins"),
+    [("raft-hand-over", 1, False), ("raft-hand-over", 2, True), ("raft-kill", 4, False)],
+)
+def test_an_aimed_fault_needs_half_the_clients_and_all_stores(beside, successes, begins):
+    faults = (PlannedFault(1, beside, 0, 0, {}), PlannedFault(2, "deaf-leader", SECOND, 0, {}))
+    generator = ScheduleGenerator(Schedule(faults, 60 * SECOND), real=True)
+    threads = {thread: thread for thread in (0, 1, 2, 3, NEMESIS)}
+    assert generator.next(Context(0, tuple(threads), threads, Streams(1))).f == beside
+    for process in range(successes):
+        generator.update(Op(0, 1, process, INVOKE, "read"))
+        generator.update(Op(0, 2, process, OK, "read"))
+    assert (generator.next(Context(SECOND, tuple(threads), threads, Streams(1))).f == "deaf-leader") is begins
