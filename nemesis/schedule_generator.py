@@ -91,7 +91,7 @@ class ScheduleGenerator:
         if not any(isinstance(thread, str) for thread in ctx.free):
             return PENDING
         due = self._agenda.due(now, lambda op: self._is_too_late(op, now))
-        for entry in due:
+        for entry in sorted(due, key=lambda each: self._needs_calm(each.op)):  # a run can be valid without those
             op = entry.op
             if not self._must_wait(op, now):
                 self._agenda.remove(entry)
@@ -117,9 +117,12 @@ class ScheduleGenerator:
         """Record a disruption from outside the schedule; the next disruptive fault waits until clients recover."""
         self._clients.disturb(now)
 
+    def _needs_calm(self, op: Op) -> bool:
+        return FAULTS[self._faults[op.value["id"]].kind].needs_calm
+
     def _is_too_late(self, op: Op, now: int) -> bool:
         fault = self._faults[op.value["id"]]
-        if FAULTS[fault.kind].needs_calm and now > fault.start + CALM_WAIT_NS:
+        if self._needs_calm(op) and now > fault.start + CALM_WAIT_NS:
             return True
         return now > fault.start and not self._fits(fault, now)
 
@@ -148,11 +151,11 @@ class ScheduleGenerator:
             return is_disturbed or any(each.needs_calm or each.recovery_ms or each.slows for each in others)
         if not self._real or not kind.recovery_ms:
             return False
+        if fault.kind not in self._verified and not self._fits(fault, now + POLL_NS):
+            return False  # its last chance
         return any(each.needs_calm for each in others) or self._waits_for_recovery(fault, now)
 
     def _waits_for_recovery(self, fault: PlannedFault, now: int) -> bool:
-        if fault.kind not in self._verified and not self._fits(fault, now + POLL_NS):
-            return False  # its last chance
         is_recovering = not self._clients.recovered and now - self._clients.disturbed_at < self._patience
         return is_recovering or (_takes_majority(fault) and self._is_replacing())
 

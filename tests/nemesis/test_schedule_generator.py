@@ -205,3 +205,18 @@ def test_an_aimed_fault_needs_half_the_clients_and_all_stores(beside, successes,
         generator.update(Op(0, 1, process, INVOKE, "read"))
         generator.update(Op(0, 2, process, OK, "read"))
     assert (generator.next(Context(SECOND, tuple(threads), threads, Streams(1))).f == "deaf-leader") is begins
+
+
+@pytest.mark.parametrize(("aimed_ends_s", "earliest_s", "latest_s"), [(7, 7, 7), (60, 45, 59)])
+def test_aimed_faults_do_not_keep_a_disruptive_one_from_happening(aimed_ends_s, earliest_s, latest_s):
+    """The pause precedes a waiting aimed fault, and at its last chance it does not wait for an open one."""
+    faults = (PlannedFault(3, "deaf-leader", 0, 0, {}), PlannedFault(4, "late-heir", SECOND, 0, {}), PAUSE)
+    generator = ScheduleGenerator(Schedule(faults, 60 * SECOND), real=True)
+    begun = {}
+    for now in range(0, 60 * SECOND, SECOND // 10):
+        if now == aimed_ends_s * SECOND:
+            generator.update(begun["deaf-leader"].replace(time=now, value={"id": 3, "evidence": {"verified": True}}))
+        op = generator.next(Context(now, (NEMESIS,), {NEMESIS: NEMESIS}, Streams(1)))
+        if isinstance(op, Op) and op.time <= now:
+            begun[op.f] = op
+    assert earliest_s <= begun["start-pause"].time / SECOND <= latest_s
