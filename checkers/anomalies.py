@@ -280,7 +280,7 @@ _OF_DATA: Final = {
 }  # fmt: skip
 _OF_FEED: Final = {
     "feed-missing-write": Description("change-feed", "Write missing from the feed",
-        "The change feed resolved a timestamp before it had sent a write that committed up to there."),
+        "The resolved timestamp of the change feed passed a committed write that the feed had not sent."),
     "feed-phantom-write": Description("change-feed", "Uncommitted write in the feed",
         "The change feed sent a write as committed that was rolled back or never written."),
     "feed-wrong-write": Description("change-feed", "Wrong write in the feed",

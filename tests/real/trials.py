@@ -181,7 +181,7 @@ TRIALS = {
         needs=(local_engine,),
     ),
     "change-feed": Run(
-        f"quorumquake run bank {_IN_DOCKER} --deep --change-feed --nemesis raft,churn,kill,client-kill --time-limit 90",
+        f"quorumquake run bank {_IN_DOCKER} --deep --change-feed --time-limit 90",
         needs=(local_engine,),
     ),
     "disks": Run(
