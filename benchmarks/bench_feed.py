@@ -70,6 +70,7 @@ def entries(transfers: int) -> Iterator[feed.Entry]:
             yield from (sent(region, [], ts) for region in range(REGIONS))
             yield feed.Tick(number * MILLISECOND, ts, is_main_phase=True)
             yield from subscribe(draw.randrange(REGIONS))
+    yield feed.Complete()
 
 
 def main(events: str = "1000000") -> None:

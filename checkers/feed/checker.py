@@ -83,6 +83,7 @@ class _Reading:
         self._unresolved: deque[feed.Tick] = deque()
         self._lags: list[tuple[int, int]] = []
         self._advanced_under_load = False
+        self._is_complete = False
         self._counts: Counter[str] = Counter()
         self._endings: Counter[str] = Counter()
 
@@ -99,6 +100,7 @@ class _Reading:
             feed.Closed: self._close,
             feed.Tick: self._tick,
             feed.Stuck: self._give_up,
+            feed.Complete: self._complete,
         }
         for number, line in enumerate(lines, 1):
             try:
@@ -171,6 +173,9 @@ class _Reading:
     def _give_up(self, stuck: feed.Stuck) -> None:
         self.doubt = self.doubt or stuck.sentence
 
+    def _complete(self, _: feed.Complete) -> None:
+        self._is_complete = True
+
     def _tick(self, tick: feed.Tick) -> None:
         now = self._commits.now_ns = tick.time_ns
         self._progress.join_equal_parts()
@@ -230,6 +235,8 @@ class _Reading:
             followed = (each for each in self._open.values() if each.opened.start <= slowest_key < each.opened.end)
             slowest = next(followed, f"the range from key {slowest_key}" if slowest_key else "the first range")
             return f"the change feed did not reach {count(left, 'commit')}: {slowest} stands at {resolved_ts}"
+        if not self._is_complete:
+            return "the record of the change feed ends before its last snapshot"
         if not self._counts["commits"]:
             return "no transaction committed, so the change feed had nothing to send"
         return "" if self._advanced_under_load else "the change feed did not advance before the main phase ended"

@@ -143,4 +143,8 @@ class Stuck(_Entry):
     sentence: str
 
 
-Entry = Attempt | Outcome | Read | SafePoint | Began | Opened | Received | Closed | Tick | Stuck
+class Complete(_Entry):
+    """The subscriber has read its last snapshot. Without this entry, the end of the record may be missing."""
+
+
+Entry = Attempt | Outcome | Read | SafePoint | Began | Opened | Received | Closed | Tick | Stuck | Complete

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.harness.core.feed import Began, Stuck, Tick
+from quorumquake.harness.core.feed import Began, Complete, Stuck, Tick
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.features.change_feed.connection import FeedConnection, FeedStuck, now_s
@@ -141,6 +141,7 @@ class Subscriber:
             while start < self._record.end:
                 start = await _retry(partial(connection.record_page, ts, start), "read its last snapshot")
         self._record.add(Tick(clock.now(), connection.newest_ts, self.is_main_phase))
+        self._record.add(Complete())
         self._is_complete = True
         connection.ended.set()
 

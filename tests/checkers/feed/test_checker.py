@@ -12,6 +12,7 @@ from quorumquake.harness.core.feed import (
     Attempt,
     Began,
     Closed,
+    Complete,
     Opened,
     Outcome,
     Read,
@@ -42,12 +43,12 @@ def opened(number, checkpoint, start="", end=END, **more):
     return Opened(number, start, end, checkpoint, 7, "kv1", **more)
 
 
-def record(*steps, values=None):
+def record(*steps, values=None, is_main_phase=True):
     """A row, or a number for a resolved timestamp, goes to the subscription that was opened last."""
     numbers = defaultdict(itertools.count)
     entries = [Began(10, values or {"a": "old"}, "qq/")]
     current = 0
-    for step in (opened(0, 10), *steps, Tick(10_000 * SECOND, 0, is_main_phase=True)):
+    for step in (opened(0, 10), *steps, Tick(10_000 * SECOND, 0, is_main_phase), Complete()):
         current = step.subscription if isinstance(step, Opened) else current
         if isinstance(step, Row):
             entries.append(Received(current, next(numbers[current]), [step]))
@@ -140,7 +141,7 @@ def test_what_the_record_cannot_prove_is_unknown(steps, words):
 
 
 def test_a_feed_that_advances_only_after_the_faults_is_unknown():
-    assert "did not advance" in judge(record(TRIED, READY, WHOLE, 40)[:-1]).note
+    assert "did not advance" in judge(record(TRIED, READY, WHOLE, 40, is_main_phase=False)).note
 
 
 def test_a_cut_or_damaged_record_is_unknown():

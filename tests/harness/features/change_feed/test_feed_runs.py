@@ -48,6 +48,8 @@ def test_the_feed_covers_all_epochs(tmp_path):
     assert not_valid(finished.results) == {}
     assert finished.results.details_of(NAME)["judged"]
     assert b'"00000000/1/"' in finished.folder.feed.read_bytes()
+    report = finished.folder.report.read_text()
+    assert all(words in report for words in ("commits judged (100 %)", "lag of the feed", "total in the copy"))
 
 
 @pytest.mark.long
