@@ -149,10 +149,9 @@ class ScheduleGenerator:
         if kind.needs_calm:
             is_disturbed = bool(self._disruptions) or not self._clients.most_recovered
             return is_disturbed or any(each.needs_calm or each.recovery_ms or each.slows for each in others)
-        if not self._real or not kind.recovery_ms:
+        is_last_chance = fault.kind not in self._verified and not self._fits(fault, now + POLL_NS)
+        if not self._real or not kind.recovery_ms or is_last_chance:
             return False
-        if fault.kind not in self._verified and not self._fits(fault, now + POLL_NS):
-            return False  # its last chance
         return any(each.needs_calm for each in others) or self._waits_for_recovery(fault, now)
 
     def _waits_for_recovery(self, fault: PlannedFault, now: int) -> bool:

@@ -7,14 +7,17 @@ to be subscribed without a gap, and above every safe point, can make an anomaly.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from codecs import BOM_UTF8
 from collections import Counter, deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, islice
+from types import NoneType
 from typing import Any, Final, cast
 
 import msgspec
 
-from quorumquake.checkers.feed.commits import Commits, Write, report_missing
+from quorumquake.checkers.feed.commits import COMMIT_TS, Commits, Write, report_missing
 from quorumquake.checkers.feed.copy import Copy
 from quorumquake.checkers.feed.findings import Findings
 from quorumquake.checkers.feed.subscriptions import Progress, Subscription
@@ -30,6 +33,7 @@ from quorumquake.harness.system.tuning import no_garbage_collection
 NAME: Final = "change-feed"
 KEPT_NS: Final = 60 * SECOND  # three times as long as an operation may take
 POINTS: Final = 400  # of a curve in the report
+_BATCH: Final = 256  # lines that are decoded at once
 _LAST_TS: Final = 1 << 64
 
 
@@ -51,12 +55,12 @@ class FeedChecker:
         """Return the verdict. If the record is damaged, anomalies before the damage still count."""
         del context
         reading = _Reading(self._bank_total)
-        try:
-            with no_garbage_collection():
+        with no_garbage_collection():
+            try:
                 reading.read(self._lines())
-        except OSError as error:
-            reading.doubt = f"the record of the change feed cannot be read: {error.strerror or error}"
-        details = reading.finish()
+            except OSError as error:
+                reading.doubt = f"the record of the change feed cannot be read: {error.strerror or error}"
+            details = reading.finish()
         reading.found.link(cast("History", history))
         return reading.found.verdict(NAME, reading.doubt, details=details)
 
@@ -88,7 +92,6 @@ class _Reading:
         self._endings: Counter[str] = Counter()
 
     def read(self, lines: Iterable[bytes]) -> None:
-        decode = msgspec.json.Decoder(feed.Entry).decode
         handlers: dict[type, Callable[[Any], None]] = {
             feed.Attempt: self._attempt,
             feed.Outcome: self._commits.conclude,
@@ -101,15 +104,15 @@ class _Reading:
             feed.Tick: self._tick,
             feed.Stuck: self._give_up,
             feed.Complete: self._complete,
+            NoneType: lambda _: None,
         }
-        for number, line in enumerate(lines, 1):
-            try:
-                if not line.isspace():
-                    entry = decode(line if number > 1 else line.removeprefix(BOM_UTF8))
-                    handlers[type(entry)](entry)
-            except (msgspec.DecodeError, UnicodeDecodeError, _Unusable) as error:
-                self.doubt = f"the record of the change feed is unusable from line {number:,} on: {error}"
-                return
+        number = 1
+        try:
+            for entry in chain.from_iterable(_decoded(iter(lines))):
+                handlers[type(entry)](entry)
+                number += 1
+        except (msgspec.DecodeError, UnicodeDecodeError, _Unusable) as error:
+            self.doubt = f"the record of the change feed is unusable from line {number:,} on: {error}"
 
     def _begin(self, began: feed.Began) -> None:
         self._commits.first_ts = began.ts
@@ -141,7 +144,7 @@ class _Reading:
         if source.position < self._safe_point:
             passed = f"the safe point {self._safe_point} has passed the checkpoint {source.position}"
             self.doubt = self.doubt or f"{passed} of the change feed's {source}"
-            self._close(feed.Closed(source.opened.subscription, "safe-point"))
+            self._close(feed.Closed(source.opened.subscription, "collected"))
 
     def _close(self, closed: feed.Closed) -> None:
         if source := self._open.pop(closed.subscription, None):
@@ -163,7 +166,7 @@ class _Reading:
                 self._commits.deliver(row, source)
                 if row.kind == "committed" and row.commit_ts > source.position and not opened.is_late:
                     self._copy.add_commit(row)
-        if source.is_initialized and message.resolved_ts > source.position:
+        if message.resolved_ts and source.is_initialized and message.resolved_ts > source.position:
             if source.position == opened.checkpoint:
                 self._counts["late_subscriptions" if opened.is_late else "subscriptions"] += 1
             source.position = message.resolved_ts
@@ -195,14 +198,13 @@ class _Reading:
 
     def _judge(self, resolved_ts: int) -> None:
         writes = self._take_writes(resolved_ts)
-        in_time = (write for write in writes if write.commit_ts > self._copy.ts)
-        self._counts["judged"] += len({write.start_ts for write in in_time})
+        too_late = writes[: bisect_right(writes, self._copy.ts, key=COMMIT_TS)]
+        self._counts["unjudged"] += len({write.start_ts for write in too_late})
         self._copy.replay(resolved_ts, writes, self._commits.undecided())
         self._closed = [source for source in self._closed if source.position > resolved_ts]
 
     def _take_writes(self, until_ts: int) -> list[Write]:
         writes = self._commits.take_until(until_ts)
-        self._counts["commits"] += len({write.start_ts for write in writes})
         report_missing(writes, [*self._closed, *self._open.values()], self.found)
         return writes
 
@@ -214,32 +216,44 @@ class _Reading:
         resolved_ts, slowest_key = self._progress.lowest()
         self._copy.add_resolved(resolved_ts, self._commits.now_ns)
         self._judge(resolved_ts)
-        self._take_writes(_LAST_TS)  # some ranges may have come further than the copy
+        beyond = self._take_writes(_LAST_TS)  # some ranges may have come further than the copy
+        self._counts["unjudged"] += len({write.start_ts for write in beyond})
         self.doubt = self.doubt or self._why_incomplete(resolved_ts, slowest_key)
-        counts = self._counts
-        expected = self._bank_total or 0
-        details = {name: counts[name] for name in ("commits", "judged", "subscriptions", "late_subscriptions")}
+        commits = self._commits.taken
         return {
-            **details,
-            **({} if self.doubt or self.found.counts else {MEASURED: _all_arrived(counts["commits"])}),
+            **({} if self.doubt or self.found.counts else {MEASURED: _all_arrived(commits)}),
+            "commits": commits,
+            "judged": commits - self._counts["unjudged"],
+            "subscriptions": self._counts["subscriptions"],
+            "late_subscriptions": self._counts["late_subscriptions"],
             "events": self._events,
             "snapshots": self._copy.snapshots,
             "endings": dict(self._endings.most_common()),
             "lags_ns": _thinned(self._lags, 0),
-            "totals": _thinned(self._copy.totals, expected),
+            "totals": _thinned(self._copy.totals, self._bank_total or 0),
             "expected_total": self._bank_total,
         }
 
     def _why_incomplete(self, resolved_ts: int, slowest_key: str) -> str:
-        if left := self._counts["commits"] - self._counts["judged"]:
+        if left := self._counts["unjudged"]:
             followed = (each for each in self._open.values() if each.opened.start <= slowest_key < each.opened.end)
             slowest = next(followed, f"the range from key {slowest_key}" if slowest_key else "the first range")
             return f"the change feed did not reach {count(left, 'commit')}: {slowest} stands at {resolved_ts}"
         if not self._is_complete:
             return "the record of the change feed ends before its last snapshot"
-        if not self._counts["commits"]:
+        if not self._commits.taken:
             return "no transaction committed, so the change feed had nothing to send"
         return "" if self._advanced_under_load else "the change feed did not advance before the main phase ended"
+
+
+def _decoded(lines: Iterator[bytes]) -> Iterator[Iterable[feed.Entry | None]]:
+    """Yield the entries in batches, with None for a blank line. A damaged line raises its error only at its turn."""
+    decode = msgspec.json.Decoder(feed.Entry).decode
+    while batch := list(islice(lines, _BATCH)):
+        try:
+            yield list(map(decode, batch))
+        except (msgspec.DecodeError, UnicodeDecodeError):
+            yield (None if line.isspace() else decode(line.removeprefix(BOM_UTF8)) for line in batch)
 
 
 def _all_arrived(commits: int) -> str:

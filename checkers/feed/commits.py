@@ -53,6 +53,7 @@ class Commits:
     Attributes:
         first_ts: that of the copy's first snapshot. The set-up began before it, and needs no ``Attempt``.
         now_ns: the time in the record.
+        taken: the number of commits whose writes ``take_until`` has returned.
     """
 
     def __init__(self, found: Findings) -> None:
@@ -61,6 +62,7 @@ class Commits:
         self._taken_ts = 0
         self.first_ts = 0
         self.now_ns = 0
+        self.taken = 0
 
     def attempt(self, attempt: Attempt) -> bool:
         """Note what a transaction writes. Return False if another one has the same start_ts."""
@@ -88,10 +90,13 @@ class Commits:
 
     def deliver(self, row: Row, source: Subscription) -> None:
         """Compare a commit that a subscription received with what its transaction wrote."""
-        if row.start_ts not in self._txns and row.commit_ts <= max(self._taken_ts, self.first_ts):
-            return  # a repeat of a commit that was judged and forgotten
         value = ABSENT if row.is_delete else row.value
-        write = self._write_of(row, value, source)
+        txn = self._txns.get(row.start_ts)
+        write = txn.writes.get(row.key) if txn else None
+        if txn and write and not txn.has_failed and txn.commit_ts in (0, row.commit_ts):
+            txn.commit_ts = row.commit_ts
+        else:
+            write = self._write_of_odd_row(row, value, source)
         if write is None:
             return
         if row.kind == "commit":
@@ -104,8 +109,10 @@ class Commits:
                 wrong = f"with {shown(value)}, but the transaction wrote {shown(write.value)}"
                 self._report("feed-wrong-write", row, source, wrong)
 
-    def _write_of(self, row: Row, value: str, source: Subscription) -> Write | None:
+    def _write_of_odd_row(self, row: Row, value: str, source: Subscription) -> Write | None:
         """Return the write that a row commits, and report it if there is none or the timestamp is wrong."""
+        if row.start_ts not in self._txns and row.commit_ts <= max(self._taken_ts, self.first_ts):
+            return None  # a repeat of a commit that was judged and forgotten
         if row.start_ts < self.first_ts:
             if row.kind == "commit":
                 return None
@@ -131,11 +138,12 @@ class Commits:
         """Forget the transactions that ended up to ``ts``; return their writes after the first snapshot, in order."""
         self._taken_ts = ts
         taken: list[Write] = []
-        for start_ts in [each for each in self._txns if each <= ts]:
-            txn = self._txns[start_ts]
+        for start_ts, txn in [item for item in self._txns.items() if item[0] <= ts]:
             if 0 < txn.commit_ts <= ts or txn.has_failed:
                 del self._txns[start_ts]
-                for write in txn.writes.values() if txn.commit_ts > self.first_ts else ():
+            if self.first_ts < txn.commit_ts <= ts and txn.writes:
+                self.taken += 1
+                for write in txn.writes.values():
                     write.commit_ts = txn.commit_ts
                     taken.append(write)
         return sorted(taken, key=COMMIT_TS)

@@ -131,7 +131,8 @@ class Copy:
         seen = read.values
         if read.end:
             in_range = self._keys[bisect_left(self._keys, read.start) : bisect_left(self._keys, read.end)]
-            seen = dict.fromkeys(in_range, ABSENT) | seen
+            if in_range != list(seen):
+                seen = dict.fromkeys(in_range, ABSENT) | seen
         if seen.items() <= self._values.items():
             return
         for key, value in seen.items():

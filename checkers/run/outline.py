@@ -355,6 +355,7 @@ class LongHistory(History):
     warnings = _on_first_use("warnings")
     reading = _on_first_use("reading")
     implied = _on_first_use("implied")
+    attachments = _on_first_use("attachments")
     _source = _on_first_use("_source")
     _form = _on_first_use("_form")
     _start = _on_first_use("_start")
