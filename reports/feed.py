@@ -14,7 +14,6 @@ from quorumquake.harness.core.text import count, duration
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.faults import InjectedFault
-from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports import plots
 
 _TEMPLATE: Final = """
@@ -25,9 +24,8 @@ measured about once a second, by the clock of the history.</p>{% endif %}
 """
 
 
-def feed_sections(results: Results, folder: RunFolder) -> list[Section]:
+def feed_sections(results: Results) -> list[Section]:
     """Return the section, if the run followed the change feed."""
-    del folder
     details = results.details_of(NAME)
     if not details:
         return []

@@ -177,7 +177,7 @@ class FeedWatch(Feature):
     def sections(results: Results, folder: RunFolder) -> list[Section]:
         from quorumquake.reports.feed import feed_sections  # noqa: PLC0415 (slow, and a check does not need it)
 
-        return feed_sections(results, folder)
+        return feed_sections(results)
 
 
 def _lines_of(case: CheckCase) -> Iterable[bytes]:
