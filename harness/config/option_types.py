@@ -5,7 +5,9 @@ from __future__ import annotations
 import ipaddress
 import os
 import re
+import shlex
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeGuard
 
 import msgspec
@@ -90,6 +92,19 @@ def _file(value: Any) -> str:
     if value and not os.path.isfile(value):  # noqa: PTH113 (Path raises an error for a very long name)
         raise ValueError
     return os.fspath(value)
+
+
+def _folder(value: Any) -> str:
+    if not value:  # such as a variable that is not set; the run would test another library
+        raise ValueError
+    return str(Path(value).absolute())
+
+
+def _command(value: Any) -> str:
+    line = shlex.join(map(os.fspath, value)) if isinstance(value, list | tuple) else os.fspath(value)
+    if not shlex.split(line) or "\0" in line:
+        raise ValueError
+    return line
 
 
 def _names(value: Any) -> tuple[str, ...]:
@@ -255,6 +270,8 @@ FLAG: Final = OptionType("", "true or false", _flag)
 VALUE: Final = OptionType("VALUE", "a number, a text or nil", _value)
 FILE: Final = OptionType("FILE", "the path of an existing file", _file)
 KEY_FILE: Final = FILE._replace(is_secret=True)  # the user may have given its content
+FOLDER: Final = OptionType("DIR", "the path of a folder", _folder)
+COMMAND: Final = OptionType("COMMAND", "a program with its arguments, quoted as in a shell", _command)
 NAMES: Final = OptionType("a,b", "names separated by commas, or none", _names)
 PAIRS: Final = OptionType("NAME=VALUE", "NAME=VALUE", _pairs)
 COLUMNS: Final = OptionType("start=NAME,...", "names such as start=Begin,end=Finish", _columns)

@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.harness.config.cluster_choice import SIMULATED, ClusterChoice, parse_cluster
+from quorumquake.harness.config.library_facts import Library, LibraryFacts
 from quorumquake.harness.config.option_table import (
     DOCKER,
     K8S,
@@ -31,9 +32,11 @@ from quorumquake.harness.config.option_table import (
 )
 from quorumquake.harness.config.option_types import (
     CLUSTER,
+    COMMAND,
     DURATION,
     FILE,
     FLAG,
+    FOLDER,
     ISOLATION_LEVELS,
     KEY_FILE,
     MIXED,
@@ -97,6 +100,8 @@ class RunOptions:
     """What the user can ask of a run: the workload and the options. A scenario adds its faults and operations.
 
     Attributes:
+        library: what the driver says of itself; None for tikv-client and the pinned client-go. With ``driver``,
+            ``client`` is empty.
         faults: the faults to inject; None: they are drawn from the seed. Parameters that are missing in their plans
             get defaults.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
@@ -157,10 +162,20 @@ class RunOptions:
     )
     client: str = cluster_option(
         None,
-        choice("tikv-client", "client-go"),
+        choice("tikv-client", "client-go", "client-rust"),
         "Client library for a real cluster. [default: client-go if it is there or can be built, else tikv-client]",
         needs=REAL,
         off="tikv-client",
+    )
+    client_source: str = cluster_option(
+        "", FOLDER, "Build the driver against this checkout of client-rust or client-go.", needs=REAL, off=""
+    )
+    driver: str = cluster_option(
+        "",
+        COMMAND,
+        "Test the client library behind this program; see 'Write a driver' in the manual.",
+        needs=REAL,
+        off="",
     )
     cacert: str = cluster_option("", FILE, "Connect by TLS, and trust this CA.", needs=PD, off="")
     cert: str = cluster_option("", FILE, "Certificate of the client, for TLS.", needs=PD, off="")
@@ -281,6 +296,7 @@ class RunOptions:
         "", TRACE_URL, "Link to the traces of a service, such as http://jaeger:16686/trace/{trace_id}.", off=""
     )
     docker: DockerOptions | None = None
+    library: LibraryFacts | None = None
     faults: tuple[PlannedFault, ...] | None = None
     operations: tuple[PlannedOp, ...] | None = None
 
@@ -323,6 +339,11 @@ class RunOptions:
     def uses_library(self) -> bool:
         """Whether the clients of the run use a client library of TiKV."""
         return not self.simulated and not self.target and not self.uses_sql
+
+    @property
+    def used_library(self) -> Library:
+        """The client library. A checkout of client-go does not equal ``"client-go"``."""
+        return self.library or self.client
 
     @property
     def uses_raw(self) -> bool:
@@ -373,6 +394,8 @@ class RunSpec(RunOptions):
     def of(content: Mapping[str, Any]) -> RunSpec:
         """Convert the content of ``spec.json``, which has more keys than the spec.
 
+        To repeat a run that had ``driver`` or ``client_source``, set that field again.
+
         Raises:
             msgspec.ValidationError: a field is missing or has the wrong type.
         """
@@ -381,7 +404,7 @@ class RunSpec(RunOptions):
             if isinstance(options, dict) and old in options:
                 others = {name: value for name, value in options.items() if name != old}
                 content = {**content, "workload_options": others, RUN[today].field: options[old]}
-        return msgspec.convert(content, RunSpec)
+        return msgspec.convert(without_programs(content), RunSpec)
 
     @property
     def may_add_faults(self) -> bool:
@@ -428,6 +451,9 @@ OUT: Final = {"out": RUN["out"]}
 TRACES: Final = {"trace-url": RUN["trace-url"]}
 HOSTS: Final = {"hosts": RUN["hosts"]}
 UNNAMED_HOSTS: Final = "FILE"  # ``hosts`` of a stored run: only the user may name the file
+CLIENT: Final = {name: RUN[name] for name in ("client", "client-source", "driver")}  # together they choose the library
+# The options that start a program or a build, each with the placeholder that it has if it comes from a file.
+PROGRAMS: Final = {name: RUN[name].type.metavar for name in ("client-source", "driver")}
 KUBERNETES: Final = {name: RUN[name] for name in ("context", "image")}
 KNOWN: Final = {"known": RUN["known"]}
 CERTIFICATES: Final = {name: RUN[name] for name in ("cacert", "cert", "key")}
@@ -435,3 +461,8 @@ ACCESS: Final = {**CERTIFICATES, "keyspace": RUN["keyspace"]}
 IN_FILE: Final = {**RUN, **SERVERS, **OUTPUT}
 # Options of workloads, and the options of runs that do the same today.
 REPLACED_WORKLOAD_OPTIONS: Final = {"bank": {"mode": "locks"}}
+
+
+def without_programs(from_file: Mapping[str, Any]) -> dict[str, Any]:
+    """Replace the values of ``PROGRAMS`` among options or fields by their placeholders, with which no run starts."""
+    return {name: value and PROGRAMS.get(name.replace("_", "-"), value) for name, value in from_file.items()}

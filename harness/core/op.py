@@ -35,6 +35,7 @@ REQUEST_FAULTS: Final = "request_faults"  # in ``ext``: what was done to its req
 SAFE_POINT: Final = "safe_point"  # in ``ext``: what PD reported after the last read of an old snapshot
 UNCONFIRMED_TS: Final = "unconfirmed_ts"  # in ``ext``: the oldest snapshot after whose read PD reported none
 BELOW_SAFE_POINT: Final = "below-safe-point"  # the word of the error of a read that garbage collection has passed
+BY_HARNESS: Final = "by_harness"  # in ``ext``: the pinned client-go carried it out, and not the driver of the run
 EPOCH: Final = "epoch"  # in ``ext``: the epoch on whose keys it works; without it, the first
 PART: Final = "part"  # in ``ext`` of a read that closes an epoch: its number, and how many such reads there are
 AGAIN: Final = "again"  # in ``ext`` of a read of an old epoch: the number of the closing read that it repeats
