@@ -171,7 +171,7 @@ class _Reading:
                 self._counts["late_subscriptions" if opened.is_late else "subscriptions"] += 1
             source.position = message.resolved_ts
             if not opened.is_late and not self._progress.advance(opened, source.position):
-                self.doubt = self.doubt or f"nobody followed the change feed up to the checkpoint of {source}"
+                self.doubt = self.doubt or f"the record of the change feed has a gap before the checkpoint of {source}"
 
     def _give_up(self, stuck: feed.Stuck) -> None:
         self.doubt = self.doubt or stuck.sentence

@@ -21,7 +21,7 @@ class Write(msgspec.Struct, gc=False):
     """One key of a transaction.
 
     Attributes:
-        commit_ts: 0 until the client or the feed says that the transaction committed.
+        commit_ts: 0 until ``Commits.take_until`` returns the write.
         deliveries: the subscriptions that had it in time, each with the old value that it sent.
     """
 
@@ -93,7 +93,7 @@ class Commits:
         value = ABSENT if row.is_delete else row.value
         txn = self._txns.get(row.start_ts)
         write = txn.writes.get(row.key) if txn else None
-        if txn and write and not txn.has_failed and txn.commit_ts in (0, row.commit_ts):
+        if txn and write and not txn.has_failed and txn.commit_ts in (0, row.commit_ts):  # nearly every row
             txn.commit_ts = row.commit_ts
         else:
             write = self._write_of_odd_row(row, value, source)

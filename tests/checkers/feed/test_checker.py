@@ -127,7 +127,7 @@ def test_an_anomaly_names_its_operation():
     [
         ([READY, 29], "did not reach 1 commit: subscription 0 (region 7 on kv1) stands at 29"),
         ([READY, 20, Stuck("a lock holds region 7 back")], "a lock holds region 7 back"),
-        ([READY, 15, opened(1, 35), READY, 40], "nobody followed"),
+        ([READY, 15, opened(1, 35), READY, 40], "has a gap"),
         ([Closed(0, "dropped"), opened(1, 10, "", "b"), WHOLE, READY, 40], "the range from key b"),
         ([changed(WHOLE, value=""), SafePoint(11), READY, 40], "safe point 11"),
         ([Closed(0, "dropped"), SafePoint(11), opened(1, 10), READY, 40], "safe point 11"),
