@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import importlib.resources
 import ipaddress
@@ -15,7 +16,7 @@ import msgspec
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.disk_size import with_reserve
 from quorumquake.cluster.tikv.leases import settings_for_tick
-from quorumquake.cluster.tikv.settings import laid_over
+from quorumquake.cluster.tikv.settings import laid_over, value_at
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -148,6 +149,14 @@ def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
     """
     name = options.pd_config if role == "pd" else options.kv_config
     return parse_toml(_plain_config(options, role).decode("utf-8-sig", "replace"), name)
+
+
+def replicas_of(options: DockerOptions) -> int:
+    """Return the number of replicas of a region with which PD will start."""
+    replicas = options.replicas
+    with contextlib.suppress(UsageError):  # PD says what is wrong with its file
+        replicas = replicas or value_at(plain_settings(options, "pd"), "replication.max-replicas")
+    return replicas if isinstance(replicas, int) else USUAL_REPLICAS
 
 
 def store_layers(options: DockerOptions) -> dict[str, dict[str, Any]]:

@@ -6,7 +6,6 @@ this machine or this run cannot work.
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import re
 from collections.abc import Callable
@@ -14,12 +13,11 @@ from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.cluster.tikv import leases
-from quorumquake.cluster.tikv.layout import config_of, plain_settings, store_layers
+from quorumquake.cluster.tikv.layout import config_of, plain_settings, replicas_of, store_layers
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.varied_settings import draw_settings, refuses_titan, too_new_for
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.toml_file import toml_value
-from quorumquake.harness.core.errors import UsageError
 
 ONE_REPLICA: Final = (
     "max-replicas is 1, so each fault of a store takes its regions away: the run tests no replication, and may show "
@@ -156,10 +154,8 @@ class StoreSetup:
         notes += [f"{option} changes keys of {file}: {', '.join(each)}" for option, each in self.overridden().items()]
         if self._needs.seed is not None and (unsafe := too_new_for(self.version)):
             notes.append(f"not varied, because of a known panic in TiKV {self.version}: {', '.join(unsafe)}")
-        with contextlib.suppress(UsageError):  # PD says what is wrong with its file
-            replicas = value_at(plain_settings(self._options, "pd"), "replication.max-replicas")
-            if (self._options.replicas or replicas) == 1 and self._needs.store_faults:
-                notes.append(f"warning: {ONE_REPLICA}")
+        if replicas_of(self._options) == 1 and self._needs.store_faults:
+            notes.append(f"warning: {ONE_REPLICA}")
         return notes
 
     def describe(self) -> dict[str, list[str]]:

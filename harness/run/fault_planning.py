@@ -8,6 +8,7 @@ import msgspec
 
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import UserHosts
+from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -114,9 +115,9 @@ def topology_of(options: RunOptions, cluster: Cluster, workload: Workload, selec
     topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
     if (servers := options.docker) is None:
         return topology
-    return msgspec.structs.replace(
-        topology, replicas=servers.replicas or topology.replicas, tick_ms=servers.tick_ms or topology.tick_ms
-    )
+    # Stored runs without Raft faults must draw the same faults again, and these never depended on --pd-config.
+    replicas = replicas_of(servers) if RAFT in options.nemesis else servers.replicas or topology.replicas
+    return msgspec.structs.replace(topology, replicas=replicas, tick_ms=servers.tick_ms or topology.tick_ms)
 
 
 def make_schedule(
