@@ -27,7 +27,8 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         name: the name of the anomaly, or ``failed`` or ``unknown``.
         summary: the explanation from the first round whose folder was kept.
         rounds: the numbers of the rounds.
-        scenario: the path of the scenario that repeats that first round; empty if there is none.
+        scenario: the path of the scenario or the program that repeats that first round; empty if there is none.
+        repeat: the command that runs it.
         report: the path of that round's report; empty if there is none.
         folders: the run folders that were kept.
     """
@@ -38,6 +39,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
     rounds: list[int]
     shared: list[SharedTrait]
     scenario: str
+    repeat: str
     report: str
     folders: list[str]
 
@@ -110,7 +112,7 @@ def _add_finding(page: Page, finding: RoundsFinding, valid_rounds: int) -> None:
             page.add(f"{each.trait} (in {each.valid_rounds} of {count(valid_rounds, 'valid round')})", indent=4)
     elif valid_rounds:
         page.add("No option, fault or setting sets this finding apart from the valid rounds.", indent=2)
-    if finding.scenario:
-        page.verbatim("  repeat", f"quorumquake run --scenario {shlex.quote(finding.scenario)}")
+    if finding.repeat:
+        page.verbatim("  repeat", finding.repeat)
     if finding.report:
         page.verbatim("  report", finding.report)

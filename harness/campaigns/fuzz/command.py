@@ -35,9 +35,10 @@ from quorumquake.harness.config.given_options import fields_of, run_fields
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.toml_file import read_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
+from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.steps import KINDS, Program, Trace
 from quorumquake.harness.core.text import count, length
-from quorumquake.harness.history.run_folder import RunFolder, write_whole
+from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
@@ -72,8 +73,10 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
     return ExitCode(result.exit_code)
 
 
-def run_fuzz(file: Path | None, typed: Mapping[str, Any]) -> FuzzResult:
+def run_fuzz(file: Path | None, typed: Mapping[str, Any], accepted: Sequence[KnownAnomaly] = ()) -> FuzzResult:
     """Repeat the program in ``file``, or search if it is None, with the ``typed`` options; write the result's folder.
+
+    ``accepted`` stands in for the entries of ``--known`` on a machine that lacks the file.
 
     Raises:
         UsageError: the cluster is no real TiKV, or the file is no finding, or has a call that the cluster lacks.
@@ -86,7 +89,8 @@ def run_fuzz(file: Path | None, typed: Mapping[str, Any]) -> FuzzResult:
     given |= {name: value for name, value in typed.items() if name in RUN or name in SERVERS}
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
-    spec = RunSpec(workload="fuzz", **run_fields(given, {}) | {"nemesis": (), "client": CLIENT_GO})
+    fixed = {"nemesis": (), "client": CLIENT_GO, "accepted": tuple(accepted)}
+    spec = RunSpec(workload="fuzz", **run_fields(given, {}) | fixed)
     program = _read_program(file) if file else None
     of_cluster = {"cluster": RUN["cluster"], **ACCESS, **SERVERS}
     words = [word for name, each in of_cluster.items() if name in given for word in each.words(given[name])]
@@ -96,6 +100,12 @@ def run_fuzz(file: Path | None, typed: Mapping[str, Any]) -> FuzzResult:
     announce_notes([session.cluster])
     session.cluster.run(session.carry_out(program))
     return session.write()
+
+
+def write_result(folder: Path, result: FuzzResult) -> None:
+    """Write a result into ``folder``, as JSON and as a page."""
+    write_whole(folder / "fuzz.json", msgspec.json.encode(result))
+    write_whole(folder / REPORT, render_fuzz(result).encode())
 
 
 def _read_program(file: Path) -> Program:
@@ -120,7 +130,7 @@ class _FuzzSession:
     def __init__(self, spec: RunSpec, options: FuzzOptions, words: list[str]) -> None:
         self._spec = spec
         self._access = Access.of(spec)
-        self._known = read_known(Path(spec.known)) if spec.known else ()
+        self._known = read_known(Path(spec.known)) if spec.known else spec.accepted
         self._vouched = options.vouched
         self._is_ours = spec.cluster_choice.owned
         self._prefix = f"qq/fuzz/{time.time_ns():x}{secrets.token_hex(2)}/"
@@ -276,6 +286,5 @@ class _FuzzSession:
             )
         crashes_differ = len({each.likeness for each in self._watched.crashes}) > 1
         result.conclude(self._known, client_ended=self._interpreters.has_crashed, crashes_differ=crashes_differ)
-        write_whole(self._folder.path / "fuzz.json", msgspec.json.encode(result))
-        write_whole(self._folder.report, render_fuzz(result).encode())
+        write_result(self._folder.path, result)
         return result

@@ -13,7 +13,7 @@ from statistics import median
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, SearchTally
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, SearchTally
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.rng import Stream, Streams, by_weight
@@ -62,6 +62,9 @@ _WEIGHTS: Final = {
 # Failpoints need a special build, a power loss keeps finding one bug of PD (docs/findings.md), and rounds lack zones.
 _NOT_USUAL: Final = (FAILPOINTS, "power-loss", "zone-loss")
 
+_PROGRAMS_EVERY: Final = 6  # rounds; about that share of TiKV's past bugs needed only the transactional API
+_FIT_PROGRAMS: Final = {*SERVERS, "client-anomalies", "known"}  # any other option asks for a workload
+
 _FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round
 _FRESH_ONE_IN: Final = 2  # later rounds are drawn anew, so that the search does not stay near its first rounds
 _CHANGED_ONE_IN: Final = 4  # options of a variant are drawn anew; few, so that it reaches the states of its parent
@@ -96,7 +99,7 @@ def next_length_s(rounds: Sequence[Round]) -> int:
 
 
 def draw_recipe(tally: SearchTally, number: int, nemeses: Sequence[str]) -> Recipe:
-    """Draw a round: a new one, or a variant of a round that reached rare states.
+    """Draw a round: a new one, a variant of a round that reached rare states, or a round of programs.
 
     Args:
         tally: the search so far. The options that its user gave are not drawn.
@@ -104,6 +107,8 @@ def draw_recipe(tally: SearchTally, number: int, nemeses: Sequence[str]) -> Reci
         nemeses: the nemeses to draw from.
     """
     stream = Streams(tally.seed)("round", number)
+    if number % _PROGRAMS_EVERY == _PROGRAMS_EVERY // 2 and not tally.workload and set(tally.given) <= _FIT_PROGRAMS:
+        return Recipe(PROGRAMS, stream.below(2**32))
     parent = _draw_parent(stream, tally.rounds)
     workload = tally.workload or (parent.workload if parent else stream.choice(WORKLOADS))
     seed = stream.below(2**32)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from quorumquake.checkers.run.server_exits import CRASH, UNREADABLE
-from quorumquake.harness.campaigns.rounds.tally import Round, Symptom
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, Symptom
 from quorumquake.harness.check.known_file import general_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.known import without_numbers
@@ -90,6 +91,7 @@ def findings_of(rounds: Sequence[Round], folder: Path) -> list[RoundsFinding]:
         first = next((each for each in failing if each.folder), failing[0])
         symptom = next(each for each in first.symptoms if (each.name, each.signature) == key)
         report = folder / first.folder / REPORT
+        scenario, repeat = _how_to_repeat(first, symptom, folder)
         findings.append(
             RoundsFinding(
                 name=symptom.name,
@@ -97,12 +99,22 @@ def findings_of(rounds: Sequence[Round], folder: Path) -> list[RoundsFinding]:
                 summary=symptom.summary,
                 rounds=sorted(each.number for each in failing),
                 shared=shared_traits(failing, valid),
-                scenario=str(folder / first.folder / SCENARIO) if first.folder else "",
+                scenario=scenario,
+                repeat=repeat,
                 report=str(report) if first.folder and report.exists() else "",
                 folders=[str(folder / each.folder) for each in failing if each.folder],
             )
         )
     return sorted(findings, key=lambda finding: finding.code != ExitCode.ANOMALY)
+
+
+def _how_to_repeat(ended: Round, symptom: Symptom, folder: Path) -> tuple[str, str]:
+    """Return the scenario or the program that repeats a round's symptom, and the command; empty if there is none."""
+    if not ended.folder or (ended.recipe.workload == PROGRAMS and not symptom.program):
+        return "", ""
+    file = str(folder / ended.folder / (symptom.program or SCENARIO))
+    words = ["fuzz", file, *symptom.cluster_options] if symptom.program else ["run", "--scenario", file]
+    return file, shlex.join(["quorumquake", *words])
 
 
 def shared_traits(failing: Sequence[Round], valid: Sequence[Round]) -> list[SharedTrait]:

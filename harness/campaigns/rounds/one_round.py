@@ -22,7 +22,8 @@ from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
 from quorumquake.harness.campaigns.rounds.findings import failure_symptom, symptoms_of
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, Symptom
+from quorumquake.harness.campaigns.rounds.of_programs import fuzz_for_round, symptoms_of_programs
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, Symptom
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
@@ -137,31 +138,58 @@ def run_round(order: RoundOrder) -> RoundResult:
         KeyboardInterrupt: the round was stopped before its first operation.
     """
     began = time.monotonic()
-    stopwatch = _Stopwatch()
-    scenario = None
     with tempfile.TemporaryDirectory(prefix=f"round{order.number}-", dir=order.scratch) as scratch:
-        try:
-            plan = plan_run(dataclasses.replace(round_spec(order), out=scratch))
-            scenario = scenario_of(plan.spec, plan.schedule)
-            finished = run(plan, stopwatch)
-            scenario = scenario_of(plan.spec, plan.schedule, finished.results)
-            ended = summarise_run(order, finished)
-        except Exception as error:  # noqa: BLE001 (the other rounds go on)
-            text, code = describe(error)
-            if code == ExitCode.INTERNAL:
-                traceback.print_exc()
-            # The hint at the logs names the scratch folder, which is about to be removed.
-            text = text.partition(f"see {scratch}")[0].rstrip("; \n")
-            ended = Round(order.number, order.recipe, code, [failure_symptom(text)])
-        ended.settings = settings_of(scenario.spec) if scenario else []
-        ended.testing_s = stopwatch.testing_s
-        ended.overhead_s = time.monotonic() - began - stopwatch.testing_s
-        folder = next((path for path in Path(scratch).glob("*/*-seed*") if not path.parent.is_symlink()), None)
-        if not ended.symptoms or folder is None or scenario is None:
+        ended = _run_programs(order, scratch) if order.recipe.workload == PROGRAMS else _run_workload(order, scratch)
+        ended.overhead_s = time.monotonic() - began - ended.testing_s
+        folder = _folder_in(scratch)
+        if not ended.symptoms or folder is None:
             return RoundResult(ended)
-        write_scenario(folder / SCENARIO, scenario)
         archive = Path(shutil.make_archive(str(Path(scratch) / "run"), "zip", folder))
         return RoundResult(ended, f"{folder.name.partition('-')[0]}-round{order.number}", archive.read_bytes())
+
+
+def _run_workload(order: RoundOrder, scratch: str) -> Round:
+    """Carry out the deep run of a round below ``scratch``, and write a scenario that repeats it."""
+    stopwatch = _Stopwatch()
+    scenario = None
+    try:
+        plan = plan_run(dataclasses.replace(round_spec(order), out=scratch))
+        scenario = scenario_of(plan.spec, plan.schedule)
+        finished = run(plan, stopwatch)
+        scenario = scenario_of(plan.spec, plan.schedule, finished.results)
+        ended = summarise_run(order, finished)
+    except Exception as error:  # noqa: BLE001 (the other rounds go on)
+        ended = _failed_round(order, error, scratch)
+    ended.settings = settings_of(scenario.spec) if scenario else []
+    ended.testing_s = stopwatch.testing_s
+    if scenario and ended.symptoms and (folder := _folder_in(scratch)):
+        write_scenario(folder / SCENARIO, scenario)
+    return ended
+
+
+def _run_programs(order: RoundOrder, scratch: str) -> Round:
+    """Carry out a round of ``fuzz`` below ``scratch``."""
+    options = {name: value for name, value in order.given.items() if name != "known"}
+    options |= {"seed": order.recipe.seed, "time-limit": float(order.length_s), "out": scratch}
+    try:
+        result = fuzz_for_round(options, order.accepted)
+    except Exception as error:  # noqa: BLE001 (the other rounds go on)
+        return _failed_round(order, error, scratch)
+    symptoms = symptoms_of_programs(result)
+    return Round(order.number, order.recipe, ExitCode(result.exit_code), symptoms, result.took_s, known=result.known)
+
+
+def _failed_round(order: RoundOrder, error: Exception, scratch: str) -> Round:
+    text, code = describe(error)
+    if code == ExitCode.INTERNAL:
+        traceback.print_exception(error)
+    # The hint at the logs names the scratch folder, which is about to be removed.
+    text = text.partition(f"see {scratch}")[0].rstrip("; \n")
+    return Round(order.number, order.recipe, code, [failure_symptom(text)])
+
+
+def _folder_in(scratch: str) -> Path | None:
+    return next((path for path in Path(scratch).glob("*/*-seed*") if not path.parent.is_symlink()), None)
 
 
 def summarise_run(order: RoundOrder, finished: Finished) -> Round:

@@ -17,7 +17,7 @@ from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s
 from quorumquake.harness.campaigns.rounds.findings import deserves_folder
 from quorumquake.harness.campaigns.rounds.machines import TICK_S, Machine
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, run_round
-from quorumquake.harness.campaigns.rounds.tally import Round, SearchTally, write_tally
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, SearchTally, write_tally
 from quorumquake.harness.config.command_options import ExploreOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe
 from quorumquake.harness.core.known import KnownAnomaly
@@ -95,7 +95,9 @@ class RoundSearch:
         recipe = draw_recipe(tally, tally.drawn, self._nemeses)
         length_s = self._options.round_time_s or next_length_s(tally.rounds)
         where = f" on {machine.address}" if machine.address else ""
-        words = [recipe.workload, "--nemesis", ",".join(recipe.nemeses) or "none", *recipe.choices()]
+        words = [recipe.workload]
+        if recipe.workload != PROGRAMS:
+            words += ["--nemesis", ",".join(recipe.nemeses) or "none", *recipe.choices()]
         say(f"round {tally.drawn}{where}, {length_s:g} s: {' '.join(words)}")
         scratch = None if machine.address else str(self._folder)
         return RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch)

@@ -16,6 +16,7 @@ from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.run_folder import RunFolder, read_json
 
 TALLY: Final = "tally.json"
+PROGRAMS: Final = "fuzz"  # stands for the workload in a round that runs the programs of ``fuzz``
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 
@@ -53,11 +54,15 @@ class Symptom(msgspec.Struct, frozen=True):
         name: the name of an anomaly, or ``unknown`` or ``failed``.
         signature: distinguishes symptoms of the same name, such as panics at different places.
         summary: the explanation for the user.
+        program: the file in the round's folder that ``fuzz`` repeats, if a program showed the symptom.
+        cluster_options: the options that ``fuzz`` needs for that.
     """
 
     name: str
     signature: str
     summary: str
+    program: str = ""
+    cluster_options: tuple[str, ...] = ()
 
 
 class Round(msgspec.Struct):

@@ -9,10 +9,12 @@ from concurrent.futures import BrokenExecutor, Future
 
 import pytest
 
+from quorumquake.checkers.store.programs import Violation
 from quorumquake.harness.campaigns.rounds.command import code_of_rounds, summarise_search, survey
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s, usual_nemeses
 from quorumquake.harness.campaigns.rounds.findings import failure_symptom, findings_of, symptoms_of
 from quorumquake.harness.campaigns.rounds.machines import Machine
+from quorumquake.harness.campaigns.rounds.of_programs import symptoms_of_programs
 from quorumquake.harness.campaigns.rounds.one_round import (
     EngineSurvey,
     RoundOrder,
@@ -37,10 +39,12 @@ from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.steps import Program, Step, StepOutcome, Trace
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
+from quorumquake.reports.fuzz import FuzzFinding, FuzzResult
 from quorumquake.reports.rounds import rounds_text
 
 POOL = ("partition", "kill", "pause", "clock", "requests", "raft", "churn")
@@ -53,7 +57,32 @@ def no_signal(monkeypatch):
 
 
 def recipes(tally, nemeses=POOL, number=400):
-    return [draw_recipe(tally, each, nemeses) for each in range(number)]
+    """The first rounds that have a workload."""
+    drawn = (draw_recipe(tally, each, nemeses) for each in range(2 * number))
+    return [each for each in drawn if each.workload != "fuzz"][:number]
+
+
+@pytest.mark.parametrize(
+    ("workload", "given", "rounds"),
+    [(None, {"version": "v8.1.0"}, 2), ("bank", {}, 0), (None, {"commit": "async"}, 0), (None, {"nemesis": POOL}, 0)],
+)
+def test_some_rounds_run_programs_unless_the_user_has_chosen_the_load(workload, given, rounds):
+    drawn = [draw_recipe(SearchTally(1, workload, given), each, POOL).workload for each in range(1, 13)]
+    assert drawn.count("fuzz") == rounds
+
+
+def test_a_round_of_programs_reports_what_tikv_did_and_how_to_repeat_it(tmp_path):
+    trace = Trace(Program((Step(1, "get", "a"),)), (StepOutcome("ok", 0, 1),) * 2)
+    of_library = Violation("wrong-snapshot", (1,), "by the client", by_library=True)
+    of_tikv = Violation("wrong-snapshot", (1,), "by the store")
+    result = FuzzResult("docker", 1, ".", "ignore", ["--version", "v8.1.0"], crashes=["kv1 crashed"])
+    result.findings = [FuzzFinding(trace, of_library, 9, 9), FuzzFinding(trace, of_tikv, 9, 9, folder="finding-2")]
+    result.conclude((), client_ended=False)
+    ended = Round(3, Recipe("fuzz", 1), ExitCode.ANOMALY, symptoms_of_programs(result), folder="round3")
+    assert [(each.summary, each.repeat) for each in findings_of([ended], tmp_path)] == [
+        ("by the store", f"quorumquake fuzz {tmp_path}/round3/finding-2/program.json --version v8.1.0"),
+        ("kv1 crashed", ""),
+    ]
 
 
 def test_a_round_has_few_faults_and_often_raft_with_churn():
@@ -166,7 +195,7 @@ def with_bug(order):
     """A bug that needs one-phase commits and kills."""
     recipe = order.recipe
     ended = Round(order.number, recipe, ExitCode.VALID, testing_s=100, faults=dict.fromkeys(recipe.nemeses, 1))
-    if recipe.options["commit"] != "one-phase" or "kill" not in recipe.nemeses:
+    if recipe.options.get("commit") != "one-phase" or "kill" not in recipe.nemeses:
         return RoundResult(ended)
     ended.code = ExitCode.ANOMALY
     ended.symptoms = [Symptom("stale-read", "", "a read is old")]
@@ -191,10 +220,10 @@ def searched(folder, machines, typed, tally=None):
 
 
 def test_a_search_names_what_a_bug_needs_and_keeps_ten_folders(tmp_path):
-    tally = searched(tmp_path, [Scripted(with_bug), Scripted(with_bug)], {"runs": 101})
+    tally = searched(tmp_path, [Scripted(with_bug), Scripted(with_bug)], {"runs": 131})
     summary = summarise_search(tmp_path, tally, (*POOL, "stop"), ExitCode.ANOMALY)
     (finding,) = summary.findings
-    assert (summary.rounds, summary.untested) == (101, ["stop"])
+    assert (summary.rounds, summary.untested) == (131, ["stop"])
     assert [each.trait for each in finding.shared] == ["--commit one-phase", "--nemesis kill"]
     assert len(finding.rounds) > len(finding.folders) == 10
     assert {str(path) for path in tmp_path.iterdir() if path.is_dir()} == set(finding.folders)
