@@ -85,7 +85,7 @@ def _examine_hosts(path: Path) -> list[Diagnosis]:
 def examine() -> list[Diagnosis]:
     """Examine Python, libraries, clients, Docker, Chromium and the current folder. An error becomes a diagnosis."""
     findings: list[Diagnosis] = []
-    clients = (_client_go, _tikv_client, _sql)
+    clients = (_client_go, _client_rust, _tikv_client, _sql)
     for examination in (_python, _libraries, *clients, _docker, _chromium, _current_folder):
         try:
             findings.extend(examination())
@@ -145,6 +145,17 @@ def _client_go() -> Iterator[Diagnosis]:
         yield Diagnosis("client-go", "missing", str(failure))
     else:
         yield Diagnosis("client-go", "ok", f"{version}: {go} will build it for the first run on a real cluster")
+
+
+def _client_rust() -> Iterator[Diagnosis]:
+    from quorumquake.cluster.tikv.clients.client_rust import build  # noqa: PLC0415
+
+    try:
+        how = "" if build.is_built() else f"; {build.find_cargo()} will build it for the first run"
+    except EnvironmentFailure as failure:
+        yield Diagnosis("client-rust", "missing", str(failure))
+    else:
+        yield Diagnosis("client-rust", "ok", f"{build.client_version()}: --client client-rust can be used{how}")
 
 
 def _sql() -> Iterator[Diagnosis]:

@@ -53,8 +53,12 @@ def built_program(program: GoProgram) -> Path:
     name = program_name(program, sys.platform, platform.machine())
     if (packaged := PACKAGED / name).exists():
         return packaged
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    return cache / "quorumquake" / program.name / name
+    return cache_folder(program.name) / name
+
+
+def cache_folder(name: str) -> Path:
+    """Return the folder of the user's cache that holds the builds of a program."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "quorumquake" / name
 
 
 def program_name(program: GoProgram, system: str, machine: str) -> str:
@@ -79,7 +83,7 @@ class Go(NamedTuple):
 
     def can_build(self, program: GoProgram) -> bool:
         """Whether this Go is new enough to build the program."""
-        return _as_numbers(self.version) >= _as_numbers(program.oldest_go)
+        return version_numbers(self.version) >= version_numbers(program.oldest_go)
 
 
 def installed_gos() -> Iterator[Go]:
@@ -91,7 +95,7 @@ def run_build(
     go: str, program: GoProgram, target: Path, variables: Mapping[str, str], **options: Any
 ) -> subprocess.CompletedProcess[str]:
     """Run ``go build`` with further environment variables. The options are those of ``subprocess.run``."""
-    return _run([go, *_BUILD, str(target), "."], variables, cwd=program.sources, **options)
+    return run_go([go, *_BUILD, str(target), "."], variables, cwd=program.sources, **options)
 
 
 def _go_commands() -> Iterator[str]:
@@ -106,16 +110,17 @@ def _go_commands() -> Iterator[str]:
 
 def _version_of(go: str) -> str:
     try:
-        return _run([go, "env", "GOVERSION"], {}).stdout.strip().removeprefix("go")
+        return run_go([go, "env", "GOVERSION"], {}).stdout.strip().removeprefix("go")
     except OSError:
         return ""
 
 
-def _as_numbers(version: str) -> list[int]:
+def version_numbers(version: str) -> list[int]:
+    """Return the numbers of a version, by which versions can be compared."""
     return [int(number) for number in re.findall(r"\d+", version)[:3]]
 
 
-def _run(command: list[str], variables: Mapping[str, str], **options: Any) -> subprocess.CompletedProcess[str]:
+def run_go(command: list[str], variables: Mapping[str, str], **options: Any) -> subprocess.CompletedProcess[str]:
     """Run Go without the user's settings that could change the result or look for another toolchain."""
     fixed = {"GOTOOLCHAIN": "local", "GOFLAGS": "-mod=readonly", "GOWORK": "off", "CGO_ENABLED": "0"}
     options |= {"env": {**os.environ, **fixed, **variables}, "stdin": subprocess.DEVNULL}

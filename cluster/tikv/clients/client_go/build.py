@@ -1,26 +1,37 @@
 """Builds the Go programs at the first use of client-go, unless the installed wheel has them.
 
-``hatch_build.py`` builds those for wheels with this module, so it imports only the standard library, and ``errors``,
-``go_program`` and ``install_hint``, which do the same.
+``hatch_build.py`` builds those for wheels with this module, so it imports only the standard library, and modules that
+do the same.
 """
 
 from __future__ import annotations
 
-import fcntl
+import json
 import re
+import shutil
 import tempfile
-from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+from quorumquake.cluster.tikv.clients.build_cache import Say, build_failure, build_lock, keep_binary, workspace_of
+from quorumquake.cluster.tikv.clients.checkout import GO_MODULE, Checkout
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.system.go_program import CLIENT, PROGRAMS, GoProgram, built_program, installed_gos, run_build
+from quorumquake.harness.system.go_program import (
+    CLIENT,
+    PROGRAMS,
+    GoProgram,
+    built_program,
+    installed_gos,
+    run_build,
+    run_go,
+)
 from quorumquake.harness.system.install_hint import install_hint
 
+_PD_CLIENT: Final = "github.com/tikv/pd/client"
 _OFFLINE: Final = re.compile(r"dial tcp|lookup |proxyconnect|GOPROXY|disabled by|i/o timeout|40\d |50\d |TLS handshake")
 
 
-def build_program(say: Callable[[str], object] = lambda _: None) -> Path:
+def build_program(say: Say = lambda _: None) -> Path:
     """Return the path of client-go, after building the programs if necessary. Several processes build them only once.
 
     Args:
@@ -33,19 +44,61 @@ def build_program(say: Callable[[str], object] = lambda _: None) -> Path:
     if is_built():
         return program
     go = find_go()
-    program.parent.mkdir(parents=True, exist_ok=True)
-    with program.with_suffix(".lock").open("w") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            say("waiting for another process that builds client-go")
-            fcntl.flock(lock, fcntl.LOCK_EX)
+    with build_lock(program.with_suffix(".lock"), CLIENT.name, say):
         if not program.exists():
             say("building client-go, which takes a minute or two the first time")
         for each in PROGRAMS:
             if not built_program(each).exists():
                 _build(go, each)
     return program
+
+
+def build_against(checkout: Checkout, say: Say = lambda _: None) -> Path:
+    """Return the path of the driver with a checkout as it is now. Go compiles only what has changed.
+
+    Raises:
+        EnvironmentFailure: there is no Go, or the compiler reports an error.
+    """
+    go = find_go()
+    workspace = workspace_of(checkout)
+    copy, binary = GoProgram(CLIENT.name, workspace / "program"), workspace / CLIENT.name
+    with build_lock(workspace / "lock", CLIENT.name, say):
+        say(f"building the driver against {checkout.describe()}")
+        _copy_program(copy.sources, checkout)
+        module = json.loads(_edit_module(go, checkout, copy.sources, "-json", str(checkout.folder / "go.mod")))
+        _edit_module(go, checkout, copy.sources, *_module_edits(checkout, module))
+        done = run_build(go, copy, binary, {"GOFLAGS": "-mod=mod"})
+        if done.returncode:
+            raise build_failure(str(checkout.folder), re.sub(r"go: downloading .*\n", "", done.stderr))
+        return keep_binary(binary, checkout)
+
+
+def _copy_program(folder: Path, checkout: Checkout) -> None:
+    """Copy the program's source into a folder, and add the checksums of the modules that the checkout needs."""
+    shutil.rmtree(folder, ignore_errors=True)
+    shutil.copytree(CLIENT.sources, folder, copy_function=shutil.copyfile)
+    if (checksums := checkout.folder / "go.sum").exists():
+        with (folder / "go.sum").open("ab") as file:
+            file.write(checksums.read_bytes())
+
+
+def _edit_module(go: str, checkout: Checkout, folder: Path, *arguments: str) -> str:
+    done = run_go([go, "mod", "edit", *arguments], {}, cwd=folder)
+    if done.returncode:
+        raise build_failure(str(checkout.folder), done.stderr)
+    return done.stdout
+
+
+def _module_edits(checkout: Checkout, module: dict[str, Any]) -> list[str]:
+    """Return the edits of our ``go.mod`` that select the checkout, its own client of PD, and what it replaces."""
+    edits = [f"-replace={GO_MODULE}={checkout.folder}"]
+    required = module.get("Require") or ()
+    edits += [f"-require={_PD_CLIENT}@{each['Version']}" for each in required if each["Path"] == _PD_CLIENT]
+    for each in module.get("Replace") or ():
+        new = each["New"]
+        target = f"{new['Path']}@{new['Version']}" if "Version" in new else checkout.folder / new["Path"]
+        edits.append(f"-replace={each['Old']['Path']}={target}")
+    return edits
 
 
 def is_built() -> bool:
