@@ -83,6 +83,7 @@ nav:
       - reference/faults.md
       - reference/disks.md
       - reference/requests.md
+      - reference/driver-protocol.md
       - reference/raft.md
       - reference/settling.md
       - reference/failpoints.md
