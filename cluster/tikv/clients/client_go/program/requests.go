@@ -156,6 +156,9 @@ func (c *faultyClient) sendLate(w *witness, store string, req *tikvrpc.Request, 
 func (c *faultyClient) askFormerLeader(
 	ctx context.Context, w *witness, info steps.RequestInfo, req *tikvrpc.Request,
 ) *tikvrpc.Response {
+	if w.faultPlan.isRelayed {
+		return nil
+	}
 	former, ok := faults.former.Load(req.RegionId)
 	if !ok || !info.Is("read", "scan") || req.ReplicaRead || req.StaleRead || faults.draw() >= stayingShare {
 		return nil

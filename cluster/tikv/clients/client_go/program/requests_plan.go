@@ -55,6 +55,8 @@ const (
 type txnFaultPlan struct {
 	mu          sync.Mutex
 	startTS     uint64
+	isRelayed   bool // the requests are those of another library, so they are only delayed, lost or late
+	prefix      int  // the length of the keyspace's prefix in the keys of relayed requests
 	isDrawn     bool
 	isDisturbed bool
 	aim         string        // the kind of request at which its faults aim
@@ -106,6 +108,9 @@ func (f *txnFaultPlan) draw() {
 	f.isDrawn = true
 	f.isDisturbed = faults.draw() < disturbedShare
 	f.aim = aims[drawBelow(len(aims))]
+	if f.isRelayed {
+		return
+	}
 	if f.isDisturbed && f.startTS != 0 && faults.draw() < abandonedShare {
 		f.writesLeft = earliestAbandoned + drawBelow(latestAbandoned-earliestAbandoned+1)
 	}
@@ -123,7 +128,7 @@ func (f *txnFaultPlan) note(fault string, info steps.RequestInfo, took time.Dura
 	defer f.mu.Unlock()
 	done := requestFault{fault: fault, request: info.Name, ms: took.Milliseconds(), startTS: f.startTS}
 	if len(info.Keys) > 0 {
-		done.key = slices.Clone(info.Keys[0])
+		done.key = slices.Clone(withoutPrefix(info.Keys[0], f.prefix))
 	}
 	faults.count(done, f.hasEnded)
 	if !f.hasEnded {

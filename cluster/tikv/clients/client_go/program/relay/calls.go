@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 )
@@ -29,45 +28,35 @@ var (
 
 // A call is one gRPC call from a store to another store.
 type call struct {
-	route   *route
-	rules   *rules
-	method  string
-	headers metadata.MD
-	in      grpc.ServerStream
+	*Call
+	route *route
+	rules *rules
 }
 
 // handle passes a call of any method on to its receiver.
 func (r *relay) handle(_ any, in grpc.ServerStream) error {
 	caller, _ := peer.FromContext(in.Context())
-	c := call{route: r.routeOf(caller.Addr.(link)), rules: &r.rules, in: in}
-	c.method, _ = grpc.MethodFromServerStream(in)
-	c.headers, _ = metadata.FromIncomingContext(in.Context())
-	c.headers.Delete("grpc-accept-encoding") // gRPC adds those that we can read
-	switch c.method {
+	route := r.routeOf(caller.Addr.(link))
+	c := call{newCall(in, route.conn), route, &r.rules}
+	switch c.Method {
 	case raftMethod, batchMethod:
-		return c.forward(in.Context(), c.nextPassing)
+		return c.Forward(in.Context(), c.nextPassing, c.Answer)
 	case snapshotMethod:
 		return c.forwardWhole(readSnapshot)
 	case checkLeaderMethod:
 		return c.forwardWhole(readCheckLeader)
 	}
-	return c.forward(in.Context(), c.next)
-}
-
-func (c *call) next() ([]byte, error) {
-	var frame []byte
-	err := c.in.RecvMsg(&frame)
-	return frame, err
+	return c.Forward(in.Context(), c.Next, c.Answer)
 }
 
 // nextPassing returns the next frame of a stream of Raft messages, without those that a rule loses or holds.
 func (c *call) nextPassing() ([]byte, error) {
 	for {
-		frame, err := c.next()
+		frame, err := c.Next()
 		if err != nil || c.rules.areEmpty() {
 			return frame, err
 		}
-		if c.method == batchMethod {
+		if c.Method == batchMethod {
 			if kept := filterBatch(frame, c.passes); len(kept) > 0 {
 				return kept, nil
 			}
@@ -82,19 +71,19 @@ func (c *call) passes(raft, frame []byte) bool {
 	m, isKnown := readRaft(raft)
 	m.link = c.route.link
 	m.size = len(frame)
-	late := lateFrame{c.method, c.headers, bytes.Clone(frame)} // a copy, which does not keep its whole batch in memory
+	late := lateFrame{c.Method, c.headers, bytes.Clone(frame)} // a copy, which does not keep its whole batch in memory
 	return !isKnown || c.rules.decide(m, func() { c.route.sendLate(late) }) == passed
 }
 
 // forwardWhole treats a whole call as one message, which `read` recognises by the first frame.
 func (c *call) forwardWhole(read func([]byte) (message, bool)) error {
 	if c.rules.areEmpty() {
-		return c.forward(c.in.Context(), c.next)
+		return c.Forward(c.in.Context(), c.Next, c.Answer)
 	}
 	var frames [][]byte
 	size := 0
 	for {
-		frame, err := c.next()
+		frame, err := c.Next()
 		if err == io.EOF {
 			break
 		} else if err != nil {
@@ -104,7 +93,7 @@ func (c *call) forwardWhole(read func([]byte) (message, bool)) error {
 		size += len(frame)
 	}
 	if len(frames) == 0 {
-		return c.forward(c.in.Context(), oneByOne(frames))
+		return c.Forward(c.in.Context(), oneByOne(frames), c.Answer)
 	}
 	m, isKnown := read(frames[0])
 	m.link = c.route.link
@@ -118,10 +107,10 @@ func (c *call) forwardWhole(read func([]byte) (message, bool)) error {
 			<-released
 			ctx, cancel := context.WithTimeout(context.Background(), releasedCallLimit) // the sender may be gone
 			defer cancel()
-			return c.forward(ctx, oneByOne(frames))
+			return c.Forward(ctx, oneByOne(frames), c.Answer)
 		}
 	}
-	return c.forward(c.in.Context(), oneByOne(frames))
+	return c.Forward(c.in.Context(), oneByOne(frames), c.Answer)
 }
 
 func oneByOne(frames [][]byte) func() ([]byte, error) {
@@ -132,39 +121,5 @@ func oneByOne(frames [][]byte) func() ([]byte, error) {
 		first := frames[0]
 		frames = frames[1:]
 		return first, nil
-	}
-}
-
-// forward sends the frames of `next` to the receiver, and the receiver's answers and status to the sender.
-func (c *call) forward(ctx context.Context, next func() ([]byte, error)) error {
-	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, c.headers))
-	defer cancel()
-	out, err := c.route.conn.NewStream(ctx, anyStream, c.method)
-	if err != nil {
-		return err
-	}
-	go func() {
-		frame, err := next()
-		for ; err == nil; frame, err = next() {
-			if out.SendMsg(frame) != nil {
-				return // RecvMsg gets the reason
-			}
-		}
-		if err == io.EOF {
-			out.CloseSend()
-		} else {
-			cancel() // a snapshot that broke off must not look complete
-		}
-	}()
-	for {
-		var answer []byte
-		if err := out.RecvMsg(&answer); err == io.EOF {
-			return nil
-		} else if err != nil {
-			return err
-		}
-		if err := c.in.SendMsg(answer); err != nil {
-			return err
-		}
 	}
 }

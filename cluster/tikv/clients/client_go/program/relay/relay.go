@@ -3,6 +3,8 @@
 // Each store takes the relay for its HTTP proxy, so all its gRPC calls to other stores arrive here. The harness
 // (cluster/tikv/raft_relay.py) makes every socket inside the network of the sending store. So partitions and other
 // faults of the network act as they do without the relay.
+//
+// Fronts (fronts.go) put the same forwarding between a client and the servers.
 package relay
 
 import (
@@ -34,12 +36,16 @@ type relay struct {
 
 func newRelay(dial dialer) *relay {
 	r := &relay{dial: dial, tunnels: make(tunnels), stores: map[string]string{}, routes: map[link]*route{}}
-	server := grpc.NewServer(grpc.UnknownServiceHandler(r.handle),
+	go newServer(r.handle).Serve(r.tunnels)
+	return r
+}
+
+// newServer returns a gRPC server that gives the calls of all methods to `handle`, with their frames as they are.
+func newServer(handle grpc.StreamHandler) *grpc.Server {
+	return grpc.NewServer(grpc.UnknownServiceHandler(handle),
 		grpc.ForceServerCodec(bytesCodec{}), grpc.MaxRecvMsgSize(math.MaxInt32),
 		grpc.InitialWindowSize(windowSize), grpc.InitialConnWindowSize(windowSize),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Millisecond, PermitWithoutStream: true}))
-	go server.Serve(r.tunnels)
-	return r
 }
 
 // addStore serves a store that has `proxy` as its proxy, and that other stores call at `address`.

@@ -39,9 +39,17 @@ type lateFrame struct {
 }
 
 func newRoute(l link, dial dialer) *route {
+	conn := connect(l.to, func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, l) })
+	r := &route{l, conn, make(chan *lateFrame, mostLate)}
+	go r.deliverLate()
+	return r
+}
+
+// connect returns a connection that carries frames as they are. It dials at the first call, and again after a fault.
+func connect(server string, dial func(context.Context, string) (net.Conn, error)) *grpc.ClientConn {
 	pauses := backoff.Config{BaseDelay: redialPause, Multiplier: 1, MaxDelay: redialPause}
-	conn, err := grpc.NewClient("passthrough:///"+l.to,
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, l) }),
+	conn, err := grpc.NewClient("passthrough:///"+server,
+		grpc.WithContextDialer(dial),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: pauses, MinConnectTimeout: dialLimit}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}), // TiKV's
@@ -50,9 +58,7 @@ func newRoute(l link, dial dialer) *route {
 	if err != nil {
 		panic(err) // only wrong options cause it
 	}
-	r := &route{l, conn, make(chan *lateFrame, mostLate)}
-	go r.deliverLate()
-	return r
+	return conn
 }
 
 func (r *route) sendLate(frame lateFrame) {
