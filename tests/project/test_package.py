@@ -59,6 +59,12 @@ def test_the_wheel_has_what_the_go_programs_are_built_of(wheel):
             assert f"quorumquake/{source.relative_to(ROOT)}" in names
 
 
+def test_the_wheel_has_what_the_rust_driver_is_built_of(wheel):
+    folder = "cluster/tikv/clients/client_rust/program"
+    sources = ["Cargo.toml", "Cargo.lock", *(f"src/{file.name}" for file in (ROOT / folder / "src").iterdir())]
+    assert {f"quorumquake/{folder}/{name}" for name in sources} <= set(zipfile.ZipFile(wheel).namelist())
+
+
 # Writes what Go's linker writes at the beginning of a program for macOS 13: a header and two commands.
 FAKE_GO = """#!{python}
 import os, struct, sys

@@ -13,6 +13,7 @@ from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.netns import is_privileged
 from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go import build
+from quorumquake.cluster.tikv.clients.client_rust.build import find_cargo
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 SKIP_NOTHING = "QUORUMQUAKE_SKIP_NOTHING"  # .ci/run sets it, after it has installed everything
@@ -48,6 +49,14 @@ def need_go() -> str:
         return build.find_go()
     except EnvironmentFailure:
         missing(f"Go {build.needed_go()} or newer: put it on the PATH")
+
+
+def need_rust() -> str:
+    """Return the path of a cargo that can build the driver of client-rust."""
+    try:
+        return find_cargo()
+    except EnvironmentFailure as failure:
+        missing(str(failure).removeprefix("client-rust needs "))
 
 
 def need_tikv_client() -> None:

@@ -46,7 +46,7 @@ def build_program(say: Say = lambda _: None) -> Path:
     cargo = find_cargo()
     with build_lock(program.parent / "lock", _LIBRARY, say):
         if not program.exists():
-            say("building client-rust, which takes a minute or two the first time")
+            say("building client-rust, which takes a few minutes the first time")
             workspace = program.parent / "pinned"
             _copy_sources(_read_sources(), workspace)
             install_binary(_compile(cargo, workspace, None), program)
