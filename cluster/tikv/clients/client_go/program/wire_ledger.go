@@ -179,8 +179,8 @@ func (l *ledger) arrive(store string, req *tikvrpc.Request) *exchange {
 func (l *ledger) depart(e *exchange, req *tikvrpc.Request) relay.Message {
 	defer l.enter()()
 	t := e.about
-	isOver := t.isPartial || !t.ended.IsZero() && time.Since(t.ended) >= l.linger
-	if isOver && advancesTxn(req) {
+	isTooLate := !t.ended.IsZero() && time.Since(t.ended) >= l.linger && req.Type != tikvrpc.CmdCommit
+	if (isTooLate || t.isPartial) && advancesTxn(req) { // a forgotten transaction may have been sealed
 		e.isVoid = true
 		return nil
 	}
