@@ -22,7 +22,6 @@ import (
 const (
 	storeService = "/tikvpb.Tikv/"
 	pdService    = "/pdpb.PD/"
-	reopenPause  = 50 * time.Millisecond // a front always accepts, so a library would reopen a broken stream without rest
 )
 
 var errEnded = status.Error(codes.Unavailable, "quorumquake has lost this request, because its transaction has ended")
@@ -42,25 +41,19 @@ var watchedCommands = map[string]tikvrpc.CmdType{
 
 // storeMethod is one of watchedCommands with the types of its messages.
 type storeMethod struct {
-	path                     string
-	command                  tikvrpc.CmdType
-	request, answer, inBatch reflect.Type // inBatch wraps the answer in BatchCommands
+	command         tikvrpc.CmdType
+	request, answer reflect.Type
 }
 
 var methodByPath, methodByRequest = storeMethods()
 
 func storeMethods() (map[string]*storeMethod, map[reflect.Type]*storeMethod) {
-	wrappers := map[reflect.Type]reflect.Type{}
-	for _, each := range new(tikvpb.BatchCommandsResponse_Response).XXX_OneofWrappers() {
-		wrapper := reflect.TypeOf(each).Elem()
-		wrappers[wrapper.Field(0).Type] = wrapper
-	}
 	byPath, byRequest := map[string]*storeMethod{}, map[reflect.Type]*storeMethod{}
 	for name, command := range watchedCommands {
 		declared, _ := reflect.TypeFor[tikvpb.TikvServer]().MethodByName(name)
 		request, answer := declared.Type.In(1), declared.Type.Out(0)
-		method := &storeMethod{storeService + name, command, request, answer, wrappers[answer]}
-		byPath[method.path], byRequest[request] = method, method
+		method := &storeMethod{command, request, answer}
+		byPath[storeService+name], byRequest[request] = method, method
 	}
 	return byPath, byRequest
 }
@@ -97,76 +90,18 @@ func (w *wire) passUnary(ctx context.Context, store string, c *relay.Call, metho
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
-	answer, err := w.pass(ctx, store, c, body)
+	answer, err := w.pass(ctx, store, body, func(ctx context.Context, body relay.Message) (relay.Message, bool, error) {
+		frame, isSent, err := c.Ask(ctx, marshaled(body))
+		if err != nil {
+			return nil, isSent, err
+		}
+		answer, err := unmarshalAs(method.answer, frame)
+		return answer, true, err
+	})
 	if err != nil {
 		return err
 	}
 	return c.Answer(marshaled(answer))
-}
-
-// passBatches takes the watched requests out of a stream of batches, and sends each as a call of its own. A stream has
-// no error for a single request, so a request without an answer breaks it.
-func (w *wire) passBatches(caller context.Context, store string, c *relay.Call) error {
-	ctx, breakStream := context.WithCancelCause(caller)
-	defer breakStream(nil)
-	passOne := func(id uint64, body relay.Message) {
-		answer, err := w.pass(ctx, store, c, body)
-		if err == nil {
-			err = c.Answer(batchOf(id, methodByRequest[reflect.TypeOf(body)], answer))
-		}
-		if err != nil {
-			breakStream(err)
-		}
-	}
-	err := c.Forward(ctx, func() ([]byte, error) { return nextUnwatched(c, passOne) }, c.Answer)
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	sleep(ctx, reopenPause)
-	return err
-}
-
-// nextUnwatched returns the next batch of requests that the wire does not read. It starts `passOne` for all others.
-func nextUnwatched(c *relay.Call, passOne func(uint64, relay.Message)) ([]byte, error) {
-	var rest tikvpb.BatchCommandsRequest
-	for len(rest.Requests) == 0 {
-		frame, err := c.Next()
-		if err != nil {
-			return nil, err
-		}
-		var batch tikvpb.BatchCommandsRequest
-		if err := batch.Unmarshal(frame); err != nil {
-			return nil, err
-		}
-		for i := range min(len(batch.Requests), len(batch.RequestIds)) {
-			if body := watchedBody(batch.Requests[i]); body != nil {
-				go passOne(batch.RequestIds[i], body)
-			} else {
-				rest.Requests = append(rest.Requests, batch.Requests[i])
-				rest.RequestIds = append(rest.RequestIds, batch.RequestIds[i])
-			}
-		}
-	}
-	return rest.Marshal()
-}
-
-func watchedBody(each *tikvpb.BatchCommandsRequest_Request) relay.Message {
-	if each.Cmd != nil {
-		if body := reflect.ValueOf(each.Cmd).Elem().Field(0); methodByRequest[body.Type()] != nil {
-			return body.Interface().(relay.Message)
-		}
-	}
-	return nil
-}
-
-func batchOf(id uint64, method *storeMethod, answer relay.Message) []byte {
-	wrapper := reflect.New(method.inBatch)
-	wrapper.Elem().Field(0).Set(reflect.ValueOf(answer))
-	only := &tikvpb.BatchCommandsResponse_Response{}
-	reflect.ValueOf(&only.Cmd).Elem().Set(wrapper)
-	return marshaled(&tikvpb.BatchCommandsResponse{
-		Responses: []*tikvpb.BatchCommandsResponse_Response{only}, RequestIds: []uint64{id},
-	})
 }
 
 // passToPD forwards a call or a stream, notes the timestamps in its answers, and replaces the addresses.
@@ -195,13 +130,11 @@ func (w *wire) passToPD(ctx context.Context, c *relay.Call) error {
 	return err
 }
 
-// storeCaller makes unary calls to one store, as relay.Call does.
-type storeCaller interface {
-	Ask(ctx context.Context, method string, frame []byte) (answer []byte, isSent bool, err error)
-}
+// A storeCall sends a request to its store. If `isSent` is false, the request has certainly not left.
+type storeCall func(ctx context.Context, body relay.Message) (answer relay.Message, isSent bool, err error)
 
 // pass sends one watched request through the faults to its store, and returns what the driver gets.
-func (w *wire) pass(ctx context.Context, store string, c storeCaller, body relay.Message) (relay.Message, error) {
+func (w *wire) pass(ctx context.Context, store string, body relay.Message, call storeCall) (relay.Message, error) {
 	method := methodByRequest[reflect.TypeOf(body)]
 	req := &tikvrpc.Request{Type: method.command, Req: body}
 	if header := body.(interface{ GetContext() *kvrpcpb.Context }).GetContext(); header != nil {
@@ -211,7 +144,7 @@ func (w *wire) pass(ctx context.Context, store string, c storeCaller, body relay
 	if e == nil {
 		return nil, errEnded
 	}
-	var sender tikv.Client = &lastHop{book: w.book, caller: c, method: method, exchange: e}
+	var sender tikv.Client = &lastHop{book: w.book, call: call, exchange: e}
 	if !w.hasNoFaults.Load() {
 		sender = &faultyClient{Client: sender}
 	}
@@ -229,8 +162,7 @@ func (w *wire) pass(ctx context.Context, store string, c storeCaller, body relay
 type lastHop struct {
 	tikv.Client // nil: the faults call only SendRequest
 	book        *ledger
-	caller      storeCaller
-	method      *storeMethod
+	call        storeCall
 	exchange    *exchange
 }
 
@@ -242,16 +174,12 @@ func (h *lastHop) SendRequest(
 	if body == nil {
 		return nil, errEnded
 	}
-	frame, isSent, err := h.caller.Ask(ctx, h.method.path, marshaled(body))
+	answer, isSent, err := h.call(ctx, body)
 	if !isSent {
 		h.book.void(h.exchange)
 	}
 	if err != nil {
 		return nil, err
-	}
-	answer, err := unmarshalAs(h.method.answer, frame)
-	if err != nil {
-		return nil, status.Error(codes.Internal, err.Error())
 	}
 	resp := &tikvrpc.Response{Resp: answer}
 	h.book.hear(h.exchange, req, resp)

@@ -35,13 +35,21 @@ func (s *loneServer) Tso(stream pdpb.PD_TsoServer) error {
 
 type batchingStore struct{ fakeStore }
 
-func (*batchingStore) BatchCommands(stream tikvpb.Tikv_BatchCommandsServer) error {
+func (s *batchingStore) BatchCommands(stream tikvpb.Tikv_BatchCommandsServer) error {
 	for {
 		batch, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		stream.Send(&tikvpb.BatchCommandsResponse{RequestIds: batch.RequestIds})
+		answers := &tikvpb.BatchCommandsResponse{RequestIds: batch.RequestIds}
+		for _, each := range batch.Requests {
+			answer := &tikvpb.BatchCommandsResponse_Response{}
+			if read := each.GetBatchGet(); read != nil {
+				answer.Cmd = &tikvpb.BatchCommandsResponse_Response_BatchGet{BatchGet: surely(s.KvBatchGet(stream.Context(), read))}
+			}
+			answers.Responses = append(answers.Responses, answer)
+		}
+		stream.Send(answers)
 	}
 }
 

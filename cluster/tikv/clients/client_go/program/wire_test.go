@@ -36,17 +36,17 @@ func newDialogue() *dialogue {
 	return d
 }
 
-func (d *dialogue) Ask(_ context.Context, _ string, frame []byte) ([]byte, bool, error) {
-	d.sent = append(d.sent, frame)
+func (d *dialogue) call(_ context.Context, body relay.Message) (relay.Message, bool, error) {
+	d.sent = append(d.sent, marshaled(body))
 	if d.next == nil {
 		return nil, true, io.ErrUnexpectedEOF
 	}
-	return marshaled(d.next), true, nil
+	return d.next, true, nil
 }
 
 func (d *dialogue) say(request, answer relay.Message) (relay.Message, error) {
 	d.next = answer
-	return d.pass(context.Background(), "store", d, request)
+	return d.pass(context.Background(), "store", request, d.call)
 }
 
 func (d *dialogue) grant(ts int64) {

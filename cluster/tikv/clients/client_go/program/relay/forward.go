@@ -40,9 +40,9 @@ func (c *Call) Answer(frame []byte) error {
 	return c.in.SendMsg(frame)
 }
 
-// Ask makes a unary call to the receiver, also after the sender has gone. If `isSent` is false, the frame never left.
-func (c *Call) Ask(ctx context.Context, method string, frame []byte) (answer []byte, isSent bool, err error) {
-	out, err := c.conn.NewStream(metadata.NewOutgoingContext(ctx, c.headers), &grpc.StreamDesc{}, method)
+// Ask passes a unary call on, also after the sender has gone. If `isSent` is false, the frame never left.
+func (c *Call) Ask(ctx context.Context, frame []byte) (answer []byte, isSent bool, err error) {
+	out, err := c.conn.NewStream(metadata.NewOutgoingContext(ctx, c.headers), &grpc.StreamDesc{}, c.Method)
 	if err != nil {
 		return nil, false, err
 	}
