@@ -95,14 +95,12 @@ def _file(value: Any) -> str:
 
 
 def _folder(value: Any) -> str:
-    if not value:  # such as a variable that is not set; the run would test another library
-        raise ValueError
-    return str(Path(value).absolute())
+    return os.fspath(value) and str(Path(value).absolute())
 
 
 def _command(value: Any) -> str:
     line = shlex.join(map(os.fspath, value)) if isinstance(value, list | tuple) else os.fspath(value)
-    if not shlex.split(line) or "\0" in line:
+    if (line and not shlex.split(line)) or "\0" in line:
         raise ValueError
     return line
 
