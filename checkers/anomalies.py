@@ -309,6 +309,20 @@ _OF_PROGRAMS: Final = {
     "stuck-call": Description("fuzz", "Call that does not return",
         "A call repeatedly stayed open after all other transactions had ended and their locks had expired."),
 }  # fmt: skip
+_OF_DRIVERS: Final = {
+    "driver-failure": Description("client-library", "Driver failed",
+        "The driver of the client library crashed, hung or broke the driver protocol."),
+    "unresolved-lock": Description("client-library", "Expired lock not resolved",
+        "The client library failed at an expired lock, although the stores answered all its requests."),
+    "wrong-result": Description("client-library", "Wrong result of the library",
+        "The client library returned a value or a timestamp that the cluster had not given it."),
+    "wrong-write": Description("client-library", "Wrong write of the library",
+        "The client library left out a write, or sent one that the application had not asked for."),
+    "protocol-breach": Description("client-library", "Breach of the commit protocol",
+        "The client library sent a request that can break the atomicity or the isolation of a transaction."),
+    "client-damage": Description("client-library", "Damage by the library",
+        "A checker found an anomaly that a proven mistake of the client library can explain."),
+}  # fmt: skip
 _OF_CLUSTER: Final = {
     "server-crash": Description("servers", "Server crashed",
         "A server crashed, although it must survive all faults of this run."),
@@ -330,6 +344,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Description]]] = {
     "Stored data": _OF_DATA,
     "The change feed": _OF_FEED,
     "Programs of fuzz": _OF_PROGRAMS,
+    "Libraries behind a driver": _OF_DRIVERS,
     "The cluster": _OF_CLUSTER,
 }
 ANOMALIES: Final[Mapping[str, Description]] = {

@@ -21,7 +21,8 @@ from quorumquake.harness.history.history import History
 
 CLIENT_ANOMALY: Final = "client-anomaly"  # the name of these checkers
 CLIENT_ERRORS: Final = "client-errors"  # the name of ``FalseFailures``
-CLIENT_CHECKERS: Final = (CLIENT_ANOMALY, CLIENT_ERRORS)  # ``--client-anomalies`` may decide their verdicts
+CLIENT_LIBRARY: Final = "client-library"  # that of the checker in ``checkers.library.mistakes``
+CLIENT_CHECKERS: Final = (CLIENT_ANOMALY, CLIENT_ERRORS, CLIENT_LIBRARY)  # ``--client-anomalies`` may decide these
 HALF_COMMIT: Final = "half-commit"  # the anomaly that the first ones report
 FALSE_FAILURE: Final = "false-failure"  # that of the other one
 REPEATED_WRITE: Final = "repeated-write"  # in its place with RawKV, see ``checkers.register.raw``
@@ -173,10 +174,12 @@ class FalseFailures:
             op, library, error = self.denials[writer]
             reader, what = shown[writer]
             denied, read = (int(history.pair[each.index]) for each in (op, reader))
+            is_go = library.startswith("client-go")
+            call = "ErrResultUndetermined, Commit" if is_go else "an undetermined outcome, the commit"
             return [denied, read], (
                 f"the {op.f} by process {op.process} (index {denied}) failed, according to {library}, but the "
                 f"{reader.f} by process {reader.process} (index {read}) saw its write of {what}. An application that "
-                f"retries does the work twice. Instead of ErrResultUndetermined, Commit returned: {error}"
+                f"retries does the work twice. Instead of {call} returned: {error}"
             )
 
         evidence = FoundAnomalies()

@@ -64,12 +64,12 @@ def _without_known(
         else:
             left.append(anomaly)
     counts = {name: number - covered[name] for name, number in verdict.counts.items() if number > covered[name]}
-    verdict = replace(verdict, anomalies=_first_of_each(left), counts=counts)
+    verdict = replace(verdict, anomalies=first_of_each(left), counts=counts)
     if not covered:
         return verdict
     if not left and not counts:
         return _decided_by_rest(verdict)
-    if verdict.rest is not True and verdict.models and asked and _are_allowed(left, counts, asked):
+    if verdict.rest is not True and verdict.models and asked and are_allowed(left, counts, asked):
         return _decided_by_rest(verdict)
     return verdict
 
@@ -86,7 +86,7 @@ def _decided_by_rest(verdict: Verdict) -> Verdict:
     return replace(verdict, valid=verdict.rest, note="; ".join(filter(None, (verdict.note, hidden))))
 
 
-def _are_allowed(left: Sequence[Anomaly], counts: dict[str, int], asked: Iterable[str]) -> bool:
+def are_allowed(left: Sequence[Anomaly], counts: dict[str, int], asked: Iterable[str]) -> bool:
     """Whether the requested models allow all these anomalies, for example write skew under snapshot isolation."""
     explained = {anomaly.name for anomaly in left}
     return explained >= counts.keys() and all(
@@ -94,7 +94,7 @@ def _are_allowed(left: Sequence[Anomaly], counts: dict[str, int], asked: Iterabl
     )
 
 
-def _first_of_each(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
+def first_of_each(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
     """Return as many anomalies of each name as checkers usually explain."""
     seen: Counter[str] = Counter()
     first = []

@@ -14,6 +14,8 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from quorumquake.checkers.client_library import CLIENT_LIBRARY
+from quorumquake.checkers.library.blame import CLIENT_DAMAGE
 from quorumquake.checkers.models import VISIBLE, weakest_broken
 from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.harness.core.errors import ExitCode
@@ -179,6 +181,7 @@ def run_text(
     for number, words in enumerate(reach_lines(results)):
         page.entry("" if number else "reached", words)
     _add_exits(page, results)
+    _add_client(page, results)
     _add_checkers(page, results)
     _add_boundary(page, results.models, promised(results))
     for number, (reads, words) in enumerate(read_levels(results).items()):
@@ -342,6 +345,16 @@ def _add_exits(page: Page, results: Results) -> None:
         lines = [] if equal[0].recovered else equal[0].evidence
         page.entry("server", f"{printable(describe_equal(equal), _NOTE)}{'. The log:' if lines else ''}")
         for line in lines:
+            page.add(printable(line, _LOG_LINE), indent=_MARGIN)
+
+
+def _add_client(page: Page, results: Results) -> None:
+    """Add each kind of mistake of a driver's library that is not explained above, and a failed driver's last lines."""
+    found = [each for verdict in results.verdicts if verdict.checker == CLIENT_LIBRARY for each in verdict.anomalies]
+    for anomaly in found:
+        if anomaly.lines or (anomaly.name != CLIENT_DAMAGE and anomaly != leading_anomaly(results)):
+            page.entry("client", printable(anomaly.explanation, _NOTE) + (" Its last lines:" if anomaly.lines else ""))
+        for line in anomaly.lines or ():
             page.add(printable(line, _LOG_LINE), indent=_MARGIN)
 
 

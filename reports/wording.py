@@ -8,8 +8,15 @@ from typing import Any, Final, get_args
 import msgspec
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.checkers.client_library import CLIENT_CHECKERS, FALSE_FAILURE, NOT_READ_BACK, REPEATED_WRITE
+from quorumquake.checkers.client_library import (
+    CLIENT_CHECKERS,
+    CLIENT_LIBRARY,
+    FALSE_FAILURE,
+    NOT_READ_BACK,
+    REPEATED_WRITE,
+)
 from quorumquake.checkers.invariants import MEASURED
+from quorumquake.checkers.library.blame import EXCUSED
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.checkers.run.server_exits import SERVERS
@@ -20,6 +27,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Verdict
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.server_exits import ServerExit, equal_failures
+from quorumquake.reports.blame import culprit_words, origin_words
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.statistics import Overview
 
@@ -86,7 +94,7 @@ def describe_anomaly(name: str) -> tuple[str, str]:
 
 def headline(results: Results) -> str:
     """Return the verdict in one line, with the cluster that was tested and what a valid verdict assumes."""
-    return _verdict_words(results) + assumption_words(results)
+    return _verdict_words(results) + culprit_words(results) + assumption_words(results)
 
 
 def assumption_words(results: Results) -> str:
@@ -163,6 +171,10 @@ def tested_cluster(cluster: str) -> str:
 
 def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> str:
     """Explain the verdict in a sentence or two. With ``names_faults``, a valid or unknown one counts the faults."""
+    return _outcome_words(results, seen, names_faults=names_faults) + origin_words(results)
+
+
+def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> str:
     client = upper_first(_client_note(results))
     if results.valid is False:
         found = results.anomalies()
@@ -180,6 +192,8 @@ def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> s
         passed = "No other anomaly was found." if known_labels(results.known) else "Every check passed."
         return f"{passed}{measured} {done}.{ignored}{_never_verified_words(results)}"
     reasons = _reasons(results)
+    if excused := [each.checker for each in results.verdicts if each.note.endswith(EXCUSED)]:
+        reasons.append(f"the client's damage may hide anomalies of TiKV from the checks of {listed(excused)}")
     if client and not reasons:
         doubt = "" if _client_error(results) else ", but they cannot prove that TiKV kept its promises"
         return f"{client}. All other checks passed{doubt}. {done}."
@@ -210,15 +224,17 @@ def reading_words(results: Results) -> str:
 
 
 def _client_error(results: Results) -> str:
-    """Name the client library's bug: ``failed commits that took effect`` or ``repeated writes``; empty if neither."""
+    """Name the client library's bugs, such as ``failed commits that took effect``; empty for half commits or none."""
     words = {FALSE_FAILURE: "failed commits that took effect", REPEATED_WRITE: "repeated writes"}
-    return next((text for name, text in words.items() if name in results.counts()), "")
+    noted = [name for verdict in results.verdicts if verdict.checker == CLIENT_LIBRARY for name in verdict.counts]
+    headings = [lower_first(describe_anomaly(name)[0]) for name in noted]
+    return ", ".join([*(text for name, text in words.items() if name in results.counts()), *headings])
 
 
 def _client_note(results: Results) -> str:
     """Return the remarks of the checkers of the client library, joined by semicolons; empty if there are none."""
     notes = [each.note.rstrip(".") for each in results.verdicts if each.checker in CLIENT_CHECKERS]
-    return "; ".join(note for note in notes if note and note != NOT_READ_BACK)
+    return "; ".join(note for note in notes if note and note != NOT_READ_BACK and not note.endswith(EXCUSED))
 
 
 def _reasons(results: Results) -> list[str]:
@@ -226,7 +242,7 @@ def _reasons(results: Results) -> list[str]:
     return [
         (note_of(verdict) or f"the checker {verdict.checker} reached no verdict").rstrip(".")
         for verdict in results.verdicts
-        if verdict.valid == "unknown" and verdict.checker not in CLIENT_CHECKERS
+        if verdict.valid == "unknown" and verdict.checker not in CLIENT_CHECKERS and not verdict.note.endswith(EXCUSED)
     ]
 
 

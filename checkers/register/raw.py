@@ -51,6 +51,9 @@ class RepeatedWrites:
 
     name = CLIENT_ERRORS
 
+    def __init__(self, library: str = "client-go") -> None:
+        self._library = library
+
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Report the anomalies that only the client library's retries of writes explain.
 
@@ -66,8 +69,8 @@ class RepeatedWrites:
             ops = [once.origin[at] for at in say.indices([number, reader])]
             shown = "it found its own new value" if ops[0] == ops[1] else f"{say.op(reader)} saw its new value"
             return ops, (
-                f"{say.op(number)} did not swap, according to client-go, but {shown}. The library had sent it more "
-                "than once, and reported only the last answer."
+                f"{say.op(number)} did not swap, according to {self._library}, but {shown}. The library had sent it "
+                "more than once, and reported only the last answer."
             )
 
         unsure = np.flatnonzero((once.ops.access == CAS) & (once.ops.completed == once.history.n)).tolist()
@@ -76,7 +79,7 @@ class RepeatedWrites:
         judged = once.judge(context)
         for each in judged.evidence.anomalies:
             proof = each.explanation.partition(": ")[2]
-            text = f"only a write that client-go sent more than once explains this: {proof}"
+            text = f"only a write that {self._library} sent more than once explains this: {proof}"
             evidence.add(REPEATED_WRITE, lambda *explained: explained, each.ops, text)
         twice = judged.details["keys_broken"]
         details = {"denied_swaps": len(denied), "keys_written_twice": twice}
@@ -86,7 +89,7 @@ class RepeatedWrites:
             f"it reported {count(len(denied), 'swap')} as not swapped" if denied else "",
             f"a write took effect twice on {count(twice, 'key')}" if twice else "",
         )
-        note = f"client-go repeated writes that had no clear answer: {', and '.join(filter(None, effects))}"
+        note = f"{self._library} repeated writes that had no clear answer: {', and '.join(filter(None, effects))}"
         return evidence.verdict(self.name, valid=VERDICTS[context.client_anomalies], details=details, note=note)
 
 

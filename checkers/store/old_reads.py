@@ -31,7 +31,7 @@ def count_dropped(history: History, verdicts: Sequence[Verdict]) -> None:
 
     It goes into the ``details`` of the verdict on the client library.
     """
-    if _mentions(history, BELOW_SAFE_POINT):
+    if mentions(history, BELOW_SAFE_POINT):
         dropped = sum(op.error_word == BELOW_SAFE_POINT for op in history.ops(FAIL_CODE))
         for verdict in verdicts:
             if verdict.checker == CLIENT_ANOMALY:
@@ -58,7 +58,7 @@ class UnconfirmedReads:
         The safe point never falls, so the answer for a later operation also counts.
         """
         history = self._history
-        if not _mentions(history, UNCONFIRMED_TS):
+        if not mentions(history, UNCONFIRMED_TS):
             return []
         found: list[tuple[int, int]] = []  # the completion and the timestamp
         at_most = np.full(history.n + 1, math.inf, object)  # the safe point at each position
@@ -129,7 +129,7 @@ class _Without(Derived):
         return invocation.replace(index=index, time=time, type=TYPES[self.type[index]], error=BELOW_SAFE_POINT)
 
 
-def _mentions(history: History, word: str) -> bool:
+def mentions(history: History, word: str) -> bool:
     """Return whether the file has this string. Few have, and searching is much quicker than parsing."""
     text = f'"{word}"'.encode()
     source = history.source

@@ -11,6 +11,7 @@ import msgspec
 from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.diagnosis import with_incidents
 from quorumquake.checkers.kinds import LIST_APPEND, RW_REGISTER
+from quorumquake.checkers.library.blame import is_only_of_cluster
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.cluster.sql.claims import REPEATABLE_READ, TIDB, WITH_LOCKS, level_claim, product_of, with_lag
@@ -179,6 +180,8 @@ class Check:
         """Add incidents, which explain the anomalies, to invalid results. Other results are returned as they are."""
         if results.valid is not False:
             return results
+        if self.spec.library is not None and not is_only_of_cluster(results):
+            return results  # incidents come from the whole history, so they would describe what the client has done
         kind = traits_of(self.workload).kind
         return with_incidents(results, history, kind.name if kind else "", folder and read_description(folder))
 

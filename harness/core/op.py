@@ -29,6 +29,7 @@ FINAL: Final = "final"  # the key that marks an operation of the final phase
 WORKLOAD_ERROR: Final = "workload-error"  # the word of an error in the code of a user's workload
 OPEN_US: Final = "open_us"  # in ``ext``: when the database had begun a transaction, and when its work was done
 CLIENT_SAID: Final = "client_said"  # in ``ext``: the library and the error by which it denied a commit that may show
+CLIENT_MISTAKES: Final = "client_mistakes"  # in ``ext``: what a driver did wrong; see ``harness.core.mistakes``
 COMMIT_DEADLINE_US: Final = "commit_deadline_us"  # in ``ext``: the deadline that ended a commit
 ATTEMPTS: Final = "attempts"  # in ``ext`` of a raw write: for each key, how many requests may have written it
 REQUEST_FAULTS: Final = "request_faults"  # in ``ext``: what was done to its requests; see ``cluster.api.requests``

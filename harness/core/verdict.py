@@ -55,6 +55,7 @@ class Anomaly(msgspec.Struct, frozen=True):
         faults: the faults in force between ``start_ns`` and ``end_ns``; None if the history records no faults.
         epoch: in a long run, the epoch whose history has ``ops``; unset: the common history has them.
         requests: a sentence for each of the first ``ops`` whose requests had faults; unset if there is none.
+        lines: the last lines of a driver that failed; otherwise unset.
     """
 
     name: str
@@ -67,6 +68,7 @@ class Anomaly(msgspec.Struct, frozen=True):
     faults: list[FaultSpan] | None = None
     epoch: int | msgspec.UnsetType = msgspec.UNSET
     requests: list[str] | msgspec.UnsetType = msgspec.UNSET
+    lines: list[str] | msgspec.UnsetType = msgspec.UNSET
 
 
 class Incident(msgspec.Struct, frozen=True):

@@ -17,6 +17,7 @@ from quorumquake.harness.features.fair_locks import FairLocks
 from quorumquake.harness.features.give_up import GiveUp
 from quorumquake.harness.features.known import Known
 from quorumquake.harness.features.leaders import LeaderWatch
+from quorumquake.harness.features.library_blame import LibraryBlame
 from quorumquake.harness.features.pruning import Pruning
 from quorumquake.harness.features.reach import ReachWatch
 from quorumquake.harness.features.resources import ResourceWatch, WindDown
@@ -49,5 +50,6 @@ FEATURES: list[type[Feature]] = [
     ReachWatch,  # it ends after LeaderWatch, whose file it reads
     LeaderWatch,
     ExitWatch,
+    LibraryBlame,  # after the features that add verdicts
     Known,  # last, because it may accept the anomalies of all others
 ]

@@ -52,7 +52,8 @@ class ClientLibrary(Feature):
             return results
         if self.spec.uses_raw:  # an anomaly of TiKV, or a doubt, leaves open what the library has added
             if any(each.checker == RawRegisters.name and each.valid is True for each in results.verdicts):
-                results.verdicts.append(case.run_checker(RepeatedWrites()))
+                library = self.spec.library.title if self.spec.library else self.spec.client
+                results.verdicts.append(case.run_checker(RepeatedWrites(library)))
             return results
         count_dropped(case.history, results.verdicts)
         if case.is_whole:

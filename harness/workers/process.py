@@ -31,7 +31,8 @@ from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.harness.core.errors import ExitCode, QuorumquakeError
 from quorumquake.harness.core.interfaces import Client, Workload
 from quorumquake.harness.core.interpreter import UNRECORDABLE, GuardedClient, unrecordable
-from quorumquake.harness.core.op import REQUEST_FAULTS, Op, TimedOp
+from quorumquake.harness.core.mistakes import NOTED_MISTAKES
+from quorumquake.harness.core.op import CLIENT_MISTAKES, REQUEST_FAULTS, Op, TimedOp
 from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.core.user_errors import explain
 from quorumquake.harness.feature import Feature, Features, wrapped_store
@@ -225,12 +226,15 @@ class ClientProcess(Framed):
     async def _carry_out(self, process: _LogicalProcess, op: Op, deadline_percent: int) -> None:
         COMMIT_DEADLINE.set(deadline_percent)
         DONE_TO_REQUESTS.set(faults := [])
+        NOTED_MISTAKES.set(mistakes := [])
         started = process.started = time.monotonic_ns()
         completion = await process.client.invoke(op)
         process.started = 0
         process.task = None
         ended = time.monotonic_ns()
         notes: dict[str, Any] = {REQUEST_FAULTS: [each.note() for each in faults]} if faults else {}
+        if mistakes:
+            notes[CLIENT_MISTAKES] = msgspec.to_builtins(mistakes)
         if process.guard is not None:
             notes |= process.guard.end_operation()
         if notes:

@@ -1,0 +1,1 @@
+"""Judges a client library behind a driver, and decides whether it or TiKV is to blame for an anomaly."""

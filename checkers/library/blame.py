@@ -1,0 +1,195 @@
+"""Takes the anomalies that a proven mistake of the library can explain out of the verdicts on TiKV.
+
+A false failure, a wrong result or a crash explains no wrong data: its operation is ``info`` or has failed, and the
+history is still true. A torn transaction explains the anomalies whose proof needs it. Where a proof does not name the
+writers, as that of a wrong total, it explains all later ones. A corrupt write explains all later anomalies of the data.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import numpy as np
+from msgspec.structs import replace
+
+from quorumquake.checkers.client_library import CLIENT_ERRORS, CLIENT_LIBRARY, VERDICTS
+from quorumquake.checkers.known import are_allowed
+from quorumquake.checkers.library.mistakes import NotedMistake
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.mistakes import UNWATCHED, Mistake
+from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, READ, READBACK, STALE_READ, transactions_in
+from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.history.columns import FAIL_CODE, INVOKE_CODE
+from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.history.history import History
+
+CLIENT_DAMAGE: Final = "client-damage"  # the name of an anomaly that the library can have caused
+EXCUSED: Final = "the client's mistakes can explain its anomalies, which may hide others"
+
+# No write of the workload can cause these.
+_NEVER_OF_CLIENT: Final = frozenset(
+    ("server-crash", "unreadable-data", "upgrade-failed", "misplaced-replica", "cold-key-changed")
+)
+# The checkers and anomalies whose proofs name each transaction that they assume to be atomic.
+_NAME_WRITERS: Final = frozenset(
+    ("strict-serializability", "snapshots", "scans", "values", "settling", "half-commit", "corrupt",
+     "feed-missing-write", "feed-phantom-write", "feed-wrong-write")
+)  # fmt: skip
+_SLOW_RECOVERY: Final = "slow-recovery"
+
+
+class _Cause(NamedTuple):
+    """A mistake, the invocations of the operations that it may have harmed, and when the first of them began."""
+
+    mistake: Mistake
+    victims: frozenset[int]
+    since_ns: int
+
+
+class Causes:
+    """The mistakes that can explain anomalies of one history.
+
+    Args:
+        history: the history.
+        noted: the mistakes that it has noted.
+        elsewhere: those of other histories of a long run. A client may harm a transaction of another epoch.
+        is_whole: whether its checkers judge the data of all epochs.
+    """
+
+    def __init__(
+        self, history: History, noted: Sequence[NotedMistake], elsewhere: Sequence[Mistake], *, is_whole: bool
+    ) -> None:
+        by_start, self._untold = _writers(history)
+        self._history = history
+        self._noted = noted
+        self._causes: list[_Cause] = []
+        for invoked, mistake in noted:
+            if mistake.harm == "none":
+                continue
+            if mistake.start_ts in by_start:
+                self._add(mistake, by_start[mistake.start_ts])
+            else:
+                self._causes.append(_Cause(mistake, frozenset([invoked]), 0))
+        for mistake in elsewhere:
+            if mistake.harm != "none" and (is_whole or self._untold or mistake.start_ts in by_start):
+                self._add(mistake, by_start.get(mistake.start_ts, set()))
+
+    def _add(self, mistake: Mistake, victims: set[int]) -> None:
+        history = self._history
+        has_failed = {int(history.type[history.pair[each]]) for each in victims} == {FAIL_CODE}
+        if not (mistake.harm == "undone" and has_failed):
+            since_ns = int(history.time[min(victims)]) if victims else 0
+            self._causes.append(_Cause(mistake, frozenset(victims), since_ns))
+
+    def find(self, checker: str, anomaly: Anomaly) -> Mistake | None:
+        """Return a mistake that can explain an anomaly of this checker; None if there is none."""
+        if anomaly.name == _SLOW_RECOVERY:
+            return self._obstacle(anomaly)
+        if anomaly.name in _NEVER_OF_CLIENT or not self._causes:
+            return None
+        for mistake, victims, _ in self._causes:
+            is_named = mistake.start_ts and str(mistake.start_ts) in anomaly.explanation
+            if is_named or not victims.isdisjoint(anomaly.ops):
+                return mistake
+        if not self._untold.isdisjoint(anomaly.ops):  # a killed client may have made the same mistake, without a note
+            return self._causes[0].mistake
+        names_writers = not _NAME_WRITERS.isdisjoint((checker, anomaly.name))
+        # The time of an anomaly of the feed is only approximate.
+        end_ns = anomaly.end_ns if anomaly.start_ns != anomaly.end_ns else None
+        for mistake, _, since_ns in self._causes:
+            if (mistake.harm == "corrupt" or not names_writers) and (end_ns is None or since_ns <= end_ns):
+                return mistake
+        return None
+
+    def _obstacle(self, anomaly: Anomaly) -> Mistake | None:
+        """Return a mistake that made an operation fail after the last fault, if the anomaly is about operations."""
+        if "operation" not in anomaly.explanation:
+            return None
+        history = self._history
+        healed = max((fault.end_ns for fault in faults_of(history) if fault.verified), default=0)
+        later = (mistake for invoked, mistake in self._noted if history.time[history.pair[invoked]] >= healed)
+        return next((each for each in later if each.name != UNWATCHED and each.harm == "none"), None)
+
+
+def _writers(history: History) -> tuple[dict[int, set[int]], set[int]]:
+    """Return the invocations of the operations that may have written: by start_ts, and those that reveal none."""
+    by_start: dict[int, set[int]] = {}
+    untold = set(np.flatnonzero((history.type == INVOKE_CODE) & (history.pair < 0)).tolist())
+    for op in history.ops():
+        if op.type == INVOKE or op.process == NEMESIS or op.f in (READ, STALE_READ, READBACK):
+            continue
+        invoked = int(history.pair[op.index])
+        starts = [notes["start_ts"] for notes in transactions_in(op) if type(notes.get("start_ts")) is int]
+        for start_ts in starts:
+            by_start.setdefault(start_ts, set()).add(invoked)
+        if op.type == INFO and not starts:
+            untold.add(invoked)
+    return by_start, untold
+
+
+def blames_cluster(verdict: Verdict) -> bool:
+    """Return whether a verdict is invalid, and not one on the library."""
+    return verdict.valid is False and verdict.checker not in (CLIENT_LIBRARY, CLIENT_ERRORS)
+
+
+def is_only_of_cluster(results: Results) -> bool:
+    """Return whether the data has anomalies, and the library can explain none of them."""
+    names = {*results.counts(), *(anomaly.name for anomaly in results.accepted())}
+    return CLIENT_DAMAGE not in names and any(map(blames_cluster, results.verdicts))
+
+
+def shift_blame(verdicts: Sequence[Verdict], causes: Causes, context: CheckContext) -> list[Verdict]:
+    """Return the verdicts with each anomaly that the library can have caused moved to the verdict on the library.
+
+    A checker that has no other anomaly becomes unknown.
+    """
+    damage: list[Anomaly] = []
+    judged = [_without_damage(each, causes, context, damage) if blames_cluster(each) else each for each in verdicts]
+    return [_with_damage(each, damage, context) if each.checker == CLIENT_LIBRARY else each for each in judged]
+
+
+def _without_damage(verdict: Verdict, causes: Causes, context: CheckContext, damage: list[Anomaly]) -> Verdict:
+    """Return what remains of a verdict, and add an example of each group of excused anomalies to ``damage``."""
+    left: list[Anomaly] = []
+    excused: dict[tuple[str, str], list[tuple[Anomaly, Mistake]]] = {}
+    for anomaly in verdict.anomalies:
+        if mistake := causes.find(verdict.checker, anomaly):
+            excused.setdefault((anomaly.name, mistake.kind), []).append((anomaly, mistake))
+        else:
+            left.append(anomaly)
+    if not excused:
+        return verdict
+    damage += [_as_damage(*group[0], len(group)) for group in excused.values()]
+
+    # Of a name with excused cases, those that the checker has only counted prove nothing.
+    doubtful = {name for name, _ in excused}
+    proven = Counter(anomaly.name for anomaly in left)
+    counts = {name: number if name in doubtful else verdict.counts.get(name, number) for name, number in proven.items()}
+    if verdict.models and are_allowed(left, counts, context.asked):
+        left, counts = [], {}
+    broken = {model for anomaly in left for model in anomaly.rules_out}
+    models = {model: valid if valid or model in broken else "unknown" for model, valid in verdict.models.items()}
+    verdict = replace(verdict, anomalies=left, counts=counts, models=models, rest="unknown")
+    return replace(verdict, note="") if left else replace(verdict, valid="unknown", note=EXCUSED)
+
+
+def _as_damage(anomaly: Anomaly, mistake: Mistake, cases: int) -> Anomaly:
+    more = f" and {cases - 1:,} more" if cases > 1 else ""
+    cause = f"the client's {mistake.kind} ({mistake.text}) can explain this anomaly{more}"
+    explanation = f"{CLIENT_DAMAGE}: {cause}: {anomaly.explanation}"
+    return replace(anomaly, name=CLIENT_DAMAGE, explanation=explanation, rules_out=[])
+
+
+def _with_damage(verdict: Verdict, damage: list[Anomaly], context: CheckContext) -> Verdict:
+    if not damage:
+        return verdict
+    blame = verdict.note or "the client is to blame for mistakes in another part of the run"
+    return replace(
+        verdict,
+        valid=VERDICTS[context.client_anomalies],
+        anomalies=[*damage, *verdict.anomalies],
+        counts={CLIENT_DAMAGE: len(damage), **verdict.counts},
+        note=f"{blame}, and for the anomalies that this can explain",
+    )

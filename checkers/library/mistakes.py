@@ -1,0 +1,94 @@
+"""Reports the mistakes of a library that its operations have noted; see ``cluster.tikv.clients.wire``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+
+from quorumquake.checkers.client_library import CLIENT_LIBRARY, VERDICTS
+from quorumquake.checkers.evidence import Explained, FoundAnomalies
+from quorumquake.checkers.store.old_reads import mentions
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.known import without_numbers
+from quorumquake.harness.core.mistakes import DRIVER_FAILURE, RELAY_FAILURE, UNWATCHED, Mistake
+from quorumquake.harness.core.op import CLIENT_MISTAKES
+from quorumquake.harness.core.text import count, instant, listed
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.history.history import History
+
+RELAY: Final = "relay"  # the name of the verdict on what the relay has seen
+NO_RELAY: Final = "aborted reads were not checked, because no relay watched the library"
+_PARTLY_WATCHED: Final = "the relay did not see the requests of some operations"
+
+
+class NotedMistake(NamedTuple):
+    """A mistake, with the position of the invocation of the operation that has noted it."""
+
+    invoked: int
+    mistake: Mistake
+
+
+def mistakes_in(history: History) -> list[NotedMistake]:
+    """Return the mistakes that the operations have noted. Raises UsageError if a note is malformed."""
+    found: list[NotedMistake] = []
+    for op in history.ops() if mentions(history, CLIENT_MISTAKES) else ():
+        invoked = int(history.pair[op.index])
+        if op.ext and CLIENT_MISTAKES in op.ext and 0 <= invoked < op.index:
+            try:
+                mistakes = msgspec.convert(op.ext[CLIENT_MISTAKES], list[Mistake])
+            except msgspec.ValidationError as error:
+                raise history.malformed(op.index, f"{CLIENT_MISTAKES} is not a list of mistakes: {error}") from None
+            found += [NotedMistake(invoked, each) for each in mistakes]
+    return found
+
+
+class LibraryMistakes:
+    """Reports one anomaly for each kind of mistake, with the first case and the number of operations that had one."""
+
+    name = CLIENT_LIBRARY
+
+    def __init__(self, library: str, noted: Sequence[NotedMistake]) -> None:
+        self._library = library
+        self._noted = [each for each in noted if each.mistake.name not in (UNWATCHED, RELAY_FAILURE)]
+
+    def check(self, history: History, context: CheckContext) -> Verdict:
+        """Group the mistakes. If there is one, ``--client-anomalies`` decides the verdict."""
+        groups: dict[tuple[str, str, str], list[NotedMistake]] = {}
+        for each in sorted(self._noted, key=lambda each: each.mistake.harm == "none"):
+            mistake = each.mistake
+            cause = without_numbers(mistake.text) if mistake.name == DRIVER_FAILURE else ""
+            groups.setdefault((mistake.name, mistake.kind, cause), []).append(each)
+
+        evidence = FoundAnomalies()
+        for (name, _, _), group in groups.items():
+            explained = len(evidence.anomalies)
+            evidence.add(name, self._explain, history, group)
+            if len(evidence.anomalies) > explained and (lines := group[0].mistake.lines):
+                evidence.anomalies[-1] = msgspec.structs.replace(evidence.anomalies[-1], lines=list(lines))
+        if not groups:
+            return evidence.verdict(self.name)
+        note = f"the client {self._library} is to blame for {listed(list(evidence.counts))}"
+        return evidence.verdict(self.name, valid=VERDICTS[context.client_anomalies], note=note)
+
+    def _explain(self, history: History, group: Sequence[NotedMistake]) -> Explained:
+        invoked, mistake = group[0]
+        op = history.op(invoked)
+        text = f"{mistake.text} ({mistake.kind}, {self._library})."
+        text += f" It was detected during the {op.f} by process {op.process} (index {invoked})."
+        if others := {each.invoked for each in group} - {invoked}:
+            last = instant(int(history.time[max(others)]))
+            text += f" This also happened in {count(len(others), 'other operation')}, last at {last}."
+        return [invoked], text
+
+
+def judge_relay(noted: Sequence[NotedMistake], *, has_relay: bool) -> Verdict:
+    """Return the verdict on the relay. It has ``assumed`` if a mistake of the library may have gone unseen."""
+    if not has_relay:
+        return Verdict(RELAY, valid=True, assumed=[NO_RELAY])
+    gaps = {mistake.name: mistake.text for _, mistake in reversed(noted) if mistake.name in (UNWATCHED, RELAY_FAILURE)}
+    if RELAY_FAILURE in gaps:
+        note = f"the relay of quorumquake failed, which is no fault of the client or of TiKV: {gaps[RELAY_FAILURE]}"
+        return Verdict(RELAY, "unknown", note=note, assumed=[_PARTLY_WATCHED])
+    return Verdict(RELAY, valid=True, note=gaps.get(UNWATCHED, ""), assumed=[_PARTLY_WATCHED] if gaps else [])

@@ -1,0 +1,50 @@
+"""What the harness notes about a client library behind a driver, as the clients and the checkers know it."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from typing import Final, Literal
+
+import msgspec
+
+# Anomalies of the client.
+DRIVER_FAILURE: Final = "driver-failure"
+UNRESOLVED_LOCK: Final = "unresolved-lock"
+WRONG_RESULT: Final = "wrong-result"
+WRONG_WRITE: Final = "wrong-write"
+PROTOCOL_BREACH: Final = "protocol-breach"
+
+# Gaps in what the relay knows. They are no anomalies.
+UNWATCHED: Final = "unwatched"
+RELAY_FAILURE: Final = "relay-failure"
+
+Harm = Literal[
+    "none",  # nothing wrong has reached the stores or the history
+    "undone",  # writes of one transaction may have been rolled back, which is harmless if it has failed
+    "torn",  # one transaction may not be atomic or isolated, whatever its outcome says
+    "corrupt",  # the stores may hold a key, a value or a timestamp that no operation has recorded
+]
+
+
+class Mistake(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A mistake of a library or its driver, or a gap in which the relay could not have seen one.
+
+    Attributes:
+        name: one of the names above.
+        kind: a word by which reports group the mistakes of one name.
+        text: what happened, as a sentence without its full stop.
+        harm: what it may have done to the data.
+        start_ts: the transaction concerned, which may be that of another operation; 0 if there is none.
+        lines: the last lines of a driver that failed.
+    """
+
+    name: str
+    kind: str
+    text: str
+    harm: Harm = "none"
+    start_ts: int = 0
+    lines: tuple[str, ...] = ()
+
+
+NOTED_MISTAKES: Final[ContextVar[list[Mistake] | None]] = ContextVar("NOTED_MISTAKES", default=None)
+"""Receives the mistakes that are detected during this task's operation; None outside of operations."""

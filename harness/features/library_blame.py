@@ -1,0 +1,104 @@
+"""What the check of a run adds if a driver runs its library: the library's mistakes, and who is to blame for what."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+from typing import Final
+
+import numpy as np
+from msgspec.structs import replace
+
+from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.checkers.evidence import merge, run_checks
+from quorumquake.checkers.known import first_of_each
+from quorumquake.checkers.library.blame import Causes, blames_cluster, shift_blame
+from quorumquake.checkers.library.mistakes import LibraryMistakes, judge_relay, mistakes_in
+from quorumquake.checkers.models import together
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import Checker, Section
+from quorumquake.harness.core.mistakes import Mistake
+from quorumquake.harness.core.verdict import Results, Verdict, worst
+from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.history.epoch_folder import common_history, epochs_of
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.source import Source
+
+_SECTION: Final = """\
+{% for mistake in mistakes %}
+<p>{{ mistake.explanation | truncate(600) }}</p>
+{% if mistake.lines %}
+<pre class="lines">{% for line in mistake.lines %}<span>{{ line }}</span>
+{% endfor %}</pre>
+{% endif %}
+{% endfor %}"""
+
+
+class LibraryBlame(Feature):
+    """Reports the mistakes of a library, and keeps the anomalies that they can explain from blaming TiKV."""
+
+    amends_early = True
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.library is not None
+
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
+        """Judge the library before the other checkers run, because their intermediate results need its mistakes."""
+        library = self.spec.library
+        assert library is not None
+        self._noted = mistakes_in(case.history)
+        self._causes: Causes | None = None
+        self._own = run_checks([LibraryMistakes(library.title, self._noted)], case.history, case.context)
+        self._own.append(judge_relay(self._noted, has_relay=library.has_relay))
+        if any(mistake.harm != "none" for _, mistake in self._noted):
+            case.context.known |= frozenset(ANOMALIES)  # the first anomalies of a name may all be the client's
+        return checkers
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        verdicts = [*results.verdicts, *self._own]
+        if any(map(blames_cluster, verdicts)):
+            if self._causes is None:
+                self._causes = Causes(case.history, self._noted, _noted_elsewhere(case), is_whole=case.is_whole)
+            verdicts = shift_blame(verdicts, self._causes, case.context)
+        verdicts.sort(key=lambda each: not blames_cluster(each))  # reports begin with the first anomaly
+        return replace(
+            results,
+            valid=worst(["unknown", merge(verdicts)]),  # for intermediate results; the final ones are merged again
+            models=together(each.models for each in verdicts),
+            verdicts=[self._shortened(each) for each in verdicts],
+        )
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        own = (verdict for verdict in results.verdicts if verdict.checker == LibraryMistakes.name)
+        values = {"mistakes": [anomaly for verdict in own for anomaly in verdict.anomalies]}
+        title, gist = "Mistakes of the client", "one example of each kind; TiKV is not to blame for these"
+        section = Section("client", title, gist, _SECTION, values, "after anomalies", is_open=True)
+        return [section] if values["mistakes"] else []
+
+    def _shortened(self, verdict: Verdict) -> Verdict:
+        """Return a verdict with the usual number of explained anomalies, unless ``--known`` must compare them all."""
+        if self.settings.explained.isdisjoint(verdict.counts):
+            return replace(verdict, anomalies=first_of_each(verdict.anomalies))
+        return verdict
+
+
+def _noted_elsewhere(case: CheckCase) -> list[Mistake]:
+    """Return the mistakes in the other histories of a long run: for an epoch, in those that overlap with it."""
+    folder = case.folder
+    if folder is None or not folder.is_long:
+        return []
+    if case.is_whole:
+        openers = [epoch.open for epoch in epochs_of(folder)]
+    else:
+        own = case.history.op(int(np.argmax(case.history.process >= 0))).epoch
+        openers = [epoch.open for epoch in epochs_of(folder) if abs(epoch.number - own) == 1]
+        openers.append(partial(Source.open, common_history(folder)))
+    found: list[Mistake] = []
+    for open_source in openers:
+        with contextlib.suppress(UsageError):  # it is still empty, or its own check reports the damage
+            found += [mistake for _, mistake in mistakes_in(History.load(open_source())) if mistake.harm != "none"]
+    return found
