@@ -152,3 +152,11 @@ class Frames:
                 return
             yield buffer[_LENGTH.size : end]
             del buffer[:end]
+
+    def awaited_length(self) -> int:
+        """Return the length that the incomplete frame announces, or 0 if no length has arrived."""
+        return _LENGTH.unpack_from(self._buffer)[0] if len(self._buffer) >= _LENGTH.size else 0
+
+    def peek(self, count: int) -> bytes:
+        """Return the first bytes of the incomplete frame, including its length."""
+        return bytes(self._buffer[:count])

@@ -16,7 +16,7 @@ from quorumquake.cluster.sim.client import SimStore, SimTxn
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.snapshot import SimSnapshot
 from quorumquake.cluster.tikv.clients.client_go.store import GoStore
-from quorumquake.cluster.tikv.clients.client_go.transactions import GoSnapshot, GoTxn
+from quorumquake.cluster.tikv.clients.driver.transactions import DriverSnapshot, DriverTxn
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.features.deep.padding import PaddedReads, PaddedStore, PaddedTxn, Padding
 from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds
@@ -74,7 +74,11 @@ def test_the_store_has_the_long_value_and_every_read_the_short_one():
 
 @pytest.mark.parametrize(
     ("layer", "kinds"),
-    [(PaddedStore, (SimStore, GoStore)), (PaddedTxn, (SimTxn, GoTxn)), (PaddedReads, (SimSnapshot, GoSnapshot))],
+    [
+        (PaddedStore, (SimStore, GoStore)),
+        (PaddedTxn, (SimTxn, DriverTxn)),
+        (PaddedReads, (SimSnapshot, DriverSnapshot)),
+    ],
 )
 def test_no_method_with_values_bypasses_the_padding(layer, kinds):
     """A padded value in a history would be a false alarm."""

@@ -10,8 +10,7 @@ from quorumquake.cluster.api import LOGICAL_BITS, ReadSource
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.api.layer import Layer
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.cluster.tikv.clients.client_go import process
-from quorumquake.cluster.tikv.clients.client_go.transactions import GoReplicaSnapshot, SafeReplica
+from quorumquake.cluster.tikv.clients.client_go.safe_replica import GoReplicaSnapshot, SafeReplica
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.features import safe_ts
 from quorumquake.harness.run.plan import make_spec, plan_run
@@ -92,10 +91,10 @@ def test_a_deep_run_skips_timestamps_that_garbage_collection_may_pass(run):
 @pytest.mark.parametrize(("end", "own"), [(b"c", [b"b"]), (b"", [b"b", b"c"])])
 def test_the_replica_answers_exactly_the_keys_of_its_region(end, own):
     async def ask(operation, keys, **_):
-        values = [b"replica"] * len(keys[2:]) if operation == process.READ_SAFE_REPLICA else [b"leader"] * len(keys)
+        values = [b"replica" if operation == "read-safe-replica" else b"leader"] * len(keys)
         return SimpleNamespace(values=values, sources=[])
 
-    snapshot = GoReplicaSnapshot(mock.Mock(ask=ask), 7, SafeReplica(7, b"kv1", b"", b"b", end))
+    snapshot = GoReplicaSnapshot(mock.Mock(ask=ask), 7, SafeReplica(7, "kv1", b"", b"b", end))
     keys = [b"a", b"b", b"c"]
     assert asyncio.run(snapshot.batch_get(keys)) == {key: b"replica" if key in own else b"leader" for key in keys}
 

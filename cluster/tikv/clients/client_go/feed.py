@@ -2,31 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, Protocol
+from typing import Any, Final, cast
 
 import msgspec
 
 from quorumquake.cluster.api.feed import FeedMessage
-from quorumquake.cluster.tikv.clients.client_go import process
-from quorumquake.cluster.tikv.clients.client_go.process import GoProcess, GoReply, GoRequest
+from quorumquake.cluster.tikv.clients.client_go.protocol import GoReply, GoRequest
+from quorumquake.cluster.tikv.clients.driver.protocol import Request
+from quorumquake.cluster.tikv.clients.driver.store import DriverStore
 
 _decode: Final = msgspec.msgpack.Decoder(FeedMessage).decode
-
-
-class _Client(Protocol):
-    """What a subscription needs of a ``GoStore``."""
-
-    def process(self) -> GoProcess: ...
-
-    def request(self, operation: int, txn: int, **fields: Any) -> GoRequest: ...
-
-    async def call(self, go: GoProcess, request: GoRequest) -> GoReply: ...
 
 
 class GoSubscription:
     """The events of one region. ``GoStore.subscribe`` makes and opens it."""
 
-    def __init__(self, client: _Client, number: int) -> None:
+    def __init__(self, client: DriverStore, number: int) -> None:
         self._client = client
         self._process = client.process()
         self._number = number
@@ -36,25 +27,28 @@ class GoSubscription:
 
     async def open(self, start: bytes, end: bytes, checkpoint: int) -> None:
         """Ask PD for the region and its leader, and start to connect. ``receive`` reports a failure of the store."""
-        reply = await self._call(process.SUBSCRIBE, ts=checkpoint, keys=[start, end])
-        self.end, address = (value or b"" for value in reply.values)
-        self.region = reply.commit_ts
-        self.store = address.decode()
+        reply = await self._call("subscribe", ts=checkpoint, start=start, end=end)
+        self.end = reply.end
+        self.region = reply.region
+        self.store = reply.address
 
     async def receive(self) -> list[FeedMessage]:
         """Return the next messages, or none after a second of silence."""
-        return [_decode(each or b"") for each in (await self._call(process.RECEIVE)).values]
+        return [_decode(each) for each in (await self._call("receive")).records]
 
     def close(self) -> None:
         """Close the connection, so that TiKV forgets the subscription. A second call has no effect."""
         if not self._process.has_ended:
-            request = self._client.request(process.UNSUBSCRIBE, self._number)
+            request = self._request("unsubscribe")
             request.id = 0
             self._process.send(request)
 
-    async def _call(self, operation: int, **fields: Any) -> GoReply:
+    def _request(self, op: str, **fields: Any) -> Request:
+        return self._client.request(op, kind=GoRequest, subscription=self._number, **fields)
+
+    async def _call(self, op: str, **fields: Any) -> GoReply:
         try:
-            return await self._client.call(self._process, self._client.request(operation, self._number, **fields))
+            return cast("GoReply", await self._client.call(self._process, self._request(op, **fields)))
         except BaseException:  # including a cancellation
             self.close()  # the lost reply may have had messages, so no later message may follow
             raise

@@ -15,14 +15,14 @@ var clientOptions []txnkv.ClientOpt
 
 // useAccess reads the options that say how to connect (cluster/tikv/access.py), and returns the arguments after them.
 func useAccess(arguments []string) []string {
-	var security config.Security
+	var given access
 	flags := flag.NewFlagSet("client-go", flag.ExitOnError)
-	flags.StringVar(&security.ClusterSSLCA, "cacert", "", "file of the CA; without it there is no TLS")
-	flags.StringVar(&security.ClusterSSLCert, "cert", "", "file of the client's certificate")
-	flags.StringVar(&security.ClusterSSLKey, "key", "", "file of its private key")
-	keyspace := flags.String("keyspace", "", "name of a keyspace, for API version 2")
+	flags.StringVar(&given.cacert, "cacert", "", "file of the CA; without it there is no TLS")
+	flags.StringVar(&given.cert, "cert", "", "file of the client's certificate")
+	flags.StringVar(&given.key, "key", "", "file of its private key")
+	flags.StringVar(&given.keyspace, "keyspace", "", "name of a keyspace, for API version 2")
 	flags.StringVar(&clientZone, "zone", "", "zone of the clients, whose replicas are preferred")
-	flags.BoolVar(&rawOnly, "raw", false, "make no transactional call")
+	flags.BoolVar(&given.raw, "raw", false, "make no transactional call")
 	flags.StringVar(&fuzzPrefix, "fuzz", "", "carry out the programs of `quorumquake fuzz` below this prefix")
 	flags.BoolVar(&ownCluster, "own-cluster", false, "these programs may split and merge regions, and move leaders")
 	known := names{}
@@ -31,10 +31,23 @@ func useAccess(arguments []string) []string {
 	if len(known) > 0 {
 		net.DefaultResolver = known.resolver(net.DefaultResolver)
 	}
-	config.UpdateGlobal(func(all *config.Config) { all.Security = security })
-	if *keyspace != "" {
-		clientOptions = []txnkv.ClientOpt{txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace(*keyspace)}
-		rawOptions = []rawkv.ClientOpt{rawkv.WithAPIVersion(kvrpcpb.APIVersion_V2), rawkv.WithKeyspace(*keyspace)}
-	}
+	given.use()
 	return flags.Args()
+}
+
+// access says how to connect. A driver gets it with `hello`, and the interpreter of fuzz as options.
+type access struct {
+	cacert, cert, key, keyspace string
+	raw                         bool
+}
+
+// use applies it to all later connections.
+func (a access) use() {
+	rawOnly = a.raw
+	security := config.Security{ClusterSSLCA: a.cacert, ClusterSSLCert: a.cert, ClusterSSLKey: a.key}
+	config.UpdateGlobal(func(all *config.Config) { all.Security = security })
+	if a.keyspace != "" {
+		clientOptions = []txnkv.ClientOpt{txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace(a.keyspace)}
+		rawOptions = []rawkv.ClientOpt{rawkv.WithAPIVersion(kvrpcpb.APIVersion_V2), rawkv.WithKeyspace(a.keyspace)}
+	}
 }

@@ -26,7 +26,7 @@ func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
 	}
 	var done transaction.TxnInfo // stays empty if there was nothing to commit
 	t.kvTxn.SetCommitCallback(func(info string, _ error) { _ = json.Unmarshal([]byte(info), &done) })
-	err := t.commitWithin(ctx, r.limit, answer)
+	err := t.commitWithin(ctx, r.deadlinePercent, answer)
 	switch {
 	case err == nil:
 		answer.commitTS, answer.mode = done.CommitTS, done.TxnCommitMode

@@ -122,7 +122,7 @@ func beginAt(t *testing.T, store tikvpb.TikvServer, flags int) *txn {
 func commitOf(began *txn, percent int) *reply {
 	commitTimes.last = []time.Duration{time.Second}
 	answer := &reply{}
-	r := &request{op: opCommit, limit: percent, writes: []write{{writePut, []byte("z"), []byte("new")}}}
+	r := &request{op: opCommit, deadlinePercent: percent, writes: []write{{writePut, []byte("z"), []byte("new")}}}
 	if err := began.commit(context.Background(), r, answer); err != nil {
 		answer.word, answer.message = describe(err, answer.metLock)
 	}
@@ -152,14 +152,14 @@ func TestAPipelinedTransactionThatScansKeepsItsWritesAndCommitsInTwoPhases(t *te
 	startTS := began.kvTxn.StartTS()
 	for _, r := range []*request{
 		{op: opLock, keys: [][]byte{[]byte("b")}, writes: []write{{writePut, []byte("a"), []byte("own")}}},
-		{op: opScan, keys: [][]byte{[]byte("a"), []byte("y")}, limit: 5},
+		{op: opScan, start: []byte("a"), end: []byte("y"), limit: 5},
 	} {
 		if err := began.carryOut(context.Background(), r, read); err != nil {
 			t.Fatal(err)
 		}
 	}
 	answer := commitOf(began, 0)
-	if fmt.Sprintf("%s", read.values) != "[a own]" || answer.mode != "2pc" || answer.startTS != startTS {
+	if fmt.Sprintf("%s%s", read.keys, read.values) != "[a][own]" || answer.mode != "2pc" || answer.startTS != startTS {
 		t.Errorf("%s %+v", read.values, answer)
 	}
 	if got := store.requests(); got != `["prewrite Put:a Lock:b Put:z" "commit"]` {

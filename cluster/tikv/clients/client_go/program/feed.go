@@ -46,22 +46,22 @@ type subscription struct {
 	queue  chan []byte // each is a feedMessage in msgpack
 }
 
-// startFeed carries out a request for the subscription with the number r.txn. It registers a subscription before it
+// startFeed carries out a request for r.subscription. It registers a subscription before it
 // opens it, so that the harness can close it at any time.
 func (s *server) startFeed(c *client, r *request) {
-	sub := c.subscriptions[r.txn]
+	sub := c.subscriptions[r.subscription]
 	switch {
 	case r.op == opSubscribe:
 		sub = &subscription{client: c, queue: make(chan []byte, feedQueueLength)}
 		sub.ctx, sub.close = context.WithCancel(context.Background())
-		c.subscriptions[r.txn] = sub
+		c.subscriptions[r.subscription] = sub
 		go s.answer(sub.ctx, r, sub.open)
 	case sub == nil:
 		go s.answer(context.Background(), r, func(context.Context, *request, *reply) error { return errUnsubscribed })
 	case r.op == opReceive:
 		go s.answer(sub.ctx, r, sub.receive)
 	default:
-		delete(c.subscriptions, r.txn)
+		delete(c.subscriptions, r.subscription)
 		sub.close()
 	}
 }
@@ -71,12 +71,12 @@ func codecOf(kv *txnkv.Client) tikv.Codec {
 	return kv.GetPDClient().(*tikv.CodecPDClient).GetCodec()
 }
 
-// open subscribes to the commits above r.ts, from r.keys[0] to r.keys[1] or to the end of the region. The reply has the
-// region's id, and as values this end and the store's address.
+// open subscribes to the commits above r.ts, from r.start to r.end or to the end of the region. The reply has the
+// region's id, this end and the store's address.
 //
 // It asks PD each time, because the errors of the feed never reach client-go's region cache.
 func (s *subscription) open(ctx context.Context, r *request, answer *reply) error {
-	start, end := r.keys[0], r.keys[1]
+	start, end := r.start, r.end
 	if bytes.Compare(start, end) >= 0 {
 		return &refused{fmt.Errorf("the range from %q to %q has no keys to subscribe to", start, end)}
 	}
@@ -113,7 +113,7 @@ func (s *subscription) open(ctx context.Context, r *request, answer *reply) erro
 	}
 	asked.StartKey, asked.EndKey = codecOf(kv).EncodeRegionRange(start, end)
 	go s.follow(store.Address, feedDecoder{asked, codecOf(kv)})
-	answer.commitTS, answer.values = region.Meta.Id, [][]byte{end, []byte(store.Address)}
+	answer.region, answer.end, answer.address = region.Meta.Id, end, store.Address
 	return nil
 }
 
@@ -173,7 +173,7 @@ func (s *subscription) receive(ctx context.Context, _ *request, answer *reply) e
 	for size := 0; size == 0 || (size < feedReplyBytes && len(s.queue) > 0); {
 		select {
 		case message := <-s.queue:
-			answer.values = append(answer.values, message)
+			answer.records = append(answer.records, message)
 			size += len(message)
 		case <-silence:
 			return nil

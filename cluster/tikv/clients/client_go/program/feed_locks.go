@@ -14,7 +14,7 @@ import (
 
 const maxReportedLocks = 16
 
-// resolveExpired resolves the expired locks from r.keys[0] to r.keys[1], the oldest first. The values of the reply are
+// resolveExpired resolves the expired locks from r.start to r.end, the oldest first. The records of the reply are
 // the oldest locks that still hold the change feed back, each a FeedLock in msgpack.
 //
 // To decide a transaction, client-go may also resolve its primary lock and, after an async commit, its other locks.
@@ -24,7 +24,7 @@ func resolveExpired(ctx context.Context, kv *txnkv.Client, r *request, answer *r
 		return err
 	}
 	scan := func() ([]*txnlock.Lock, error) {
-		locks, err := locksBetween(tikv.NewBackofferWithVars(ctx, sweepBackoffMS, nil), kv, r.keys[0], r.keys[1], now)
+		locks, err := locksBetween(tikv.NewBackofferWithVars(ctx, sweepBackoffMS, nil), kv, r.start, r.end, now)
 		slices.SortStableFunc(locks, func(a, b *txnlock.Lock) int { return cmp.Compare(a.TxnID, b.TxnID) })
 		return locks, err
 	}
@@ -47,9 +47,9 @@ func resolveExpired(ctx context.Context, kv *txnkv.Client, r *request, answer *r
 	}
 	for _, lock := range left {
 		changesValue := lock.LockType == kvrpcpb.Op_Put || lock.LockType == kvrpcpb.Op_Del // the feed ignores others
-		if changesValue && len(answer.values) < maxReportedLocks {
+		if changesValue && len(answer.records) < maxReportedLocks {
 			encoded, _ := msgp.AppendIntf(nil, []any{lock.Key, lock.TxnID, lock.Primary}) // it knows all these types
-			answer.values = append(answer.values, encoded)
+			answer.records = append(answer.records, encoded)
 		}
 	}
 	return nil

@@ -2,12 +2,8 @@ package main
 
 import (
 	"testing"
-	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/tikv/client-go/v2/oracle"
-	"github.com/tikv/client-go/v2/tikv"
-	"github.com/tikv/client-go/v2/txnkv"
 )
 
 func TestTheFeedResolvesOnlyExpiredLocksOfItsRange(t *testing.T) {
@@ -27,17 +23,10 @@ func TestTheFeedResolvesOnlyExpiredLocksOfItsRange(t *testing.T) {
 		"pessimistic": {lockedStore{lock: pessimistic}, false, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, placement := startCluster(t, false)
 			store := &each.store
-			store.Client = tikv.NewRPCClient()
-			store.lock.PrimaryLock = []byte("p")
-			store.lock.LockVersion = oracle.GoTimeToTS(time.Now().Add(-time.Minute))
-			connection, err := tikv.NewTestTiKVStore(store, placement, nil, nil, 0)
-			wantEqual(t, err, nil)
-			defer connection.Close()
 			var answer reply
-			err = resolveExpired(t.Context(), &txnkv.Client{KVStore: connection}, &request{keys: aToZ}, &answer)
-			wantEqual(t, []any{err, store.isGone, len(answer.values)}, []any{nil, each.isGone, each.reported})
+			err := resolveExpired(t.Context(), store.connect(t), &request{start: []byte("a"), end: []byte("z")}, &answer)
+			wantEqual(t, []any{err, store.isGone, len(answer.records)}, []any{nil, each.isGone, each.reported})
 		})
 	}
 }

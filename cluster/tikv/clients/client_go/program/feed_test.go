@@ -96,11 +96,9 @@ func wantEqual[T any](t *testing.T, got, want T) {
 	}
 }
 
-var aToZ = [][]byte{[]byte("a"), []byte("z")}
-
 func (f *fakeFeed) subscribe(t *testing.T) (sub *subscription, answer reply, err error) {
 	sub = &subscription{client: f.cluster.client, ctx: t.Context(), queue: make(chan []byte, feedQueueLength)}
-	err = sub.open(t.Context(), &request{ts: 5, keys: aToZ}, &answer)
+	err = sub.open(t.Context(), &request{ts: 5, start: []byte("a"), end: []byte("z")}, &answer)
 	return sub, answer, err
 }
 
@@ -110,10 +108,10 @@ func wantMessages(t *testing.T, sub *subscription, want ...feedMessage) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	var answer reply
-	for len(answer.values) < len(want) {
+	for len(answer.records) < len(want) {
 		wantEqual(t, sub.receive(ctx, nil, &answer), nil)
 	}
-	wantEqual(t, answer.values, mapped(want, feedMessage.encode))
+	wantEqual(t, answer.records, mapped(want, feedMessage.encode))
 }
 
 func rowBatch(rows ...*cdcpb.Event_Row) *cdcpb.ChangeDataEvent {
@@ -141,7 +139,7 @@ func TestTheFeedGetsEncodedBoundsAndGivesPlainKeys(t *testing.T) {
 		f.regionEnd = codec.EncodeBytes(nil, []byte(prefix+"m"))
 		sub, answer, err := f.subscribe(t)
 		wantEqual(t, err, nil)
-		wantEqual(t, string(answer.values[0]), "m")
+		wantEqual(t, string(answer.end), "m")
 		wantMessages(t, sub, feedMessage{rows: []any{
 			[]any{"prewrite", []byte("k"), 6, 0, false, long, []byte("old")},
 			[]any{"committed", []byte("k"), 0, 8, true, none, none},
@@ -216,7 +214,7 @@ func TestTheFeedLooksUpTheRegionEachTime(t *testing.T) {
 	}
 	f.leader, f.regionEnd = 1, nil
 	sub, answer, _ := f.subscribe(t)
-	wantEqual(t, answer.values, [][]byte{[]byte("z"), []byte(f.cluster.stores[1].address)})
+	wantEqual(t, []string{string(answer.end), answer.address}, []string{"z", f.cluster.stores[1].address})
 	wantMessages(t, sub, feedMessage{failure: "unsupported"}) // this store lacks the service
 }
 
@@ -230,7 +228,7 @@ func TestTheFeedTakesDetours(t *testing.T) {
 }
 
 func TestClosingEndsTheFeedAtTheStore(t *testing.T) {
-	for _, op := range []int{opUnsubscribe, opClose} {
+	for _, op := range []string{opUnsubscribe, opClose} {
 		f := startFakeFeed(t, false)
 		for range 2 * feedQueueLength {
 			f.batches = append(f.batches, resolvedBatch(7, 10))
@@ -239,9 +237,9 @@ func TestClosingEndsTheFeedAtTheStore(t *testing.T) {
 		c.subscriptions = map[uint64]*subscription{}
 		c.open.Add(1) // leaves the connection to the cleanup of the test
 		s := &server{replies: &replies{out: io.Discard}, clients: map[uint64]*client{0: c}}
-		s.start(&request{op: opSubscribe, txn: 1, timeout: 20000, keys: aToZ})
+		s.start(&request{op: opSubscribe, subscription: 1, timeout: 20000, start: []byte("a"), end: []byte("z")})
 		<-f.asked
-		s.start(&request{op: op, txn: 1})
+		s.start(&request{op: op, subscription: 1})
 		select {
 		case <-f.ended:
 		case <-time.After(20 * time.Second):

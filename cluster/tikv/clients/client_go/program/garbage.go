@@ -30,7 +30,7 @@ func collectGarbage(ctx context.Context, kv *txnkv.Client, r *request, answer *r
 	if err = raiseTxnSafePoint(kv.GetSafePointKV(), r.ts); err != nil {
 		return err
 	}
-	answer.commitTS, err = kv.GC(ctx, r.ts)
+	answer.safePoint, err = kv.GC(ctx, r.ts)
 	switch {
 	case err == nil:
 		return nil
@@ -61,7 +61,7 @@ func countOldVersions(ctx context.Context, kv *txnkv.Client, r *request, answer 
 		if err != nil {
 			return err
 		}
-		answer.commitTS += countOld(writes, r.ts)
+		answer.count += countOld(writes, r.ts)
 	}
 	return nil
 }
@@ -132,10 +132,10 @@ func compact(ctx context.Context, kv *txnkv.Client, _ *request, answer *reply) e
 		case failures[i] != nil:
 			err = fmt.Errorf("the store at %s did not compact: %w", store.Address, failures[i])
 		case store.State != metapb.StoreState_Tombstone:
-			answer.commitTS++
+			answer.count++
 		}
 	}
-	if answer.commitTS > 0 {
+	if answer.count > 0 {
 		return nil
 	}
 	return err
@@ -166,7 +166,7 @@ func compactStore(ctx context.Context, address string) error {
 
 const locksPerScan = 256
 
-// resolveLocks counts and resolves all locks from r.keys[0] to r.keys[1]. Like a writer, it waits until each expires.
+// resolveLocks counts and resolves all locks from r.start to r.end. Like a writer, it waits until each expires.
 func resolveLocks(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) error {
 	now, err := kv.GetTimestamp(ctx)
 	if err != nil {
@@ -174,11 +174,11 @@ func resolveLocks(ctx context.Context, kv *txnkv.Client, r *request, answer *rep
 	}
 	backoff := tikv.NewBackofferWithVars(ctx, int(r.timeout), nil)
 	for {
-		locks, err := locksBetween(backoff, kv, r.keys[0], r.keys[1], now)
+		locks, err := locksBetween(backoff, kv, r.start, r.end, now)
 		if err != nil || len(locks) == 0 {
 			return err
 		}
-		answer.commitTS = max(answer.commitTS, uint64(len(locks)))
+		answer.count = max(answer.count, uint64(len(locks)))
 		if _, err = kv.GetLockResolver().ResolveLocks(backoff, 0, locks); err != nil {
 			return err
 		}

@@ -19,8 +19,8 @@ func TestPD9AcceptsTheSafePoint(t *testing.T) {
 	}
 	for _, ts := range []uint64{7, 5} {
 		answer := &reply{}
-		if err := collectGarbage(context.Background(), cluster.kv, &request{ts: ts}, answer); err != nil || answer.commitTS != ts {
-			t.Fatal(answer.commitTS, err)
+		if err := collectGarbage(context.Background(), cluster.kv, &request{ts: ts}, answer); err != nil || answer.safePoint != ts {
+			t.Fatal(answer.safePoint, err)
 		}
 		if saved, _ := cluster.kv.GetSafePointKV().Get(tikv.GcSavedSafePoint); saved != "7" {
 			t.Fatal("the transaction safe point must be 7 and never fall, not", saved)
@@ -51,8 +51,8 @@ func TestOnlyARefusalProvesThatNothingWasCollected(t *testing.T) {
 func TestEveryStoreCompactsSoThatTheFilterRuns(t *testing.T) {
 	cluster, _ := startCluster(t, true)
 	answer := &reply{}
-	if err := compact(context.Background(), cluster.kv, &request{}, answer); err != nil || answer.commitTS != 3 {
-		t.Fatal(answer.commitTS, err)
+	if err := compact(context.Background(), cluster.kv, &request{}, answer); err != nil || answer.count != 3 {
+		t.Fatal(answer.count, err)
 	}
 	slices.Sort(cluster.asked)
 	if got := strings.Join(cluster.asked, ", "); got != strings.Repeat("compact default, ", 3)+
@@ -91,8 +91,8 @@ func TestOldVersionsAreThoseThatNoSnapshotShows(t *testing.T) {
 	for ts, want := range map[uint64]uint64{5: 0, 10: 0, 20: 1, 29: 1, 30: 2, 45: 2, 50: 3} {
 		answer := &reply{}
 		r := &request{ts: ts, keys: [][]byte{[]byte("a"), []byte("b")}}
-		if err := countOldVersions(context.Background(), cluster.kv, r, answer); err != nil || answer.commitTS != 2*want {
-			t.Errorf("at %d: %d, not %d (%v)", ts, answer.commitTS, 2*want, err)
+		if err := countOldVersions(context.Background(), cluster.kv, r, answer); err != nil || answer.count != 2*want {
+			t.Errorf("at %d: %d, not %d (%v)", ts, answer.count, 2*want, err)
 		}
 	}
 	if cluster.asked[1] != "versions of b" {

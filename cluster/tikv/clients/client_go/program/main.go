@@ -1,7 +1,7 @@
 // Program client-go runs transactions on TiKV for a client process of quorumquake, through the official Go client.
 //
-// It reads requests from the socket that is its standard input and writes the replies to it (protocol.go). It runs many
-// requests at a time, and exits as soon as the other side closes the socket or ends.
+// It is a driver: it reads requests from its standard input, and writes the replies to its standard output
+// (protocol.go). It runs many requests at a time, and exits as soon as its input ends.
 //
 // With the only argument -relay, it is the relay of Raft messages instead (package relay).
 package main
@@ -11,10 +11,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"runtime/debug"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/pingcap/log"
@@ -40,17 +40,22 @@ func main() {
 		}
 		os.Exit(0)
 	}
-	conn, err := net.FileConn(os.Stdin)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "client-go: quorumquake starts this program, with a socket as its standard input:", err)
-		os.Exit(2)
-	}
-	useRoutes(arguments[1:])
-	server := &server{strings.Split(arguments[0], ","), &replies{out: conn}, map[uint64]*client{}, map[uint64]*txn{}}
-	if err = server.serve(bufio.NewReaderSize(conn, 1<<16)); err != nil {
+	useRoutes(arguments)
+	server := &server{replies: &replies{out: os.Stdout}, clients: map[uint64]*client{}, txns: map[uint64]*txn{}}
+	os.Stdout = os.Stderr // what a library prints must not get between the frames
+	if err := server.serve(bufio.NewReaderSize(polledInput(), 1<<16)); err != nil {
 		fmt.Fprintln(os.Stderr, "client-go:", err)
 	}
 	os.Exit(0) // at once: what is open dies with its client
+}
+
+// polledInput returns the standard input. Go's poller waits for a pipe, which saves a switch of threads at each frame.
+func polledInput() *os.File {
+	info, err := os.Stdin.Stat()
+	if err != nil || info.Mode()&os.ModeNamedPipe == 0 || syscall.SetNonblock(syscall.Stdin, true) != nil {
+		return os.Stdin
+	}
+	return os.NewFile(uintptr(syscall.Stdin), "stdin")
 }
 
 // logErrors lets client-go log errors to the standard error: each message three times a minute, because faults cause
@@ -68,7 +73,7 @@ func logErrors() {
 	}
 }
 
-// serve reads frames until the socket is closed. A frame is a length of four bytes and that many bytes of requests. It
+// serve reads frames until the input ends. A frame is a length of four bytes and that many bytes of requests. It
 // returns an error if they are not requests.
 func (s *server) serve(in io.Reader) error {
 	var length [4]byte
@@ -80,13 +85,12 @@ func (s *server) serve(in io.Reader) error {
 		if _, err := io.ReadFull(in, frame); err != nil {
 			return nil
 		}
-		for len(frame) > 0 {
-			request, rest, err := decode(frame)
-			if err != nil {
-				return err
-			}
+		requests, err := decode(frame)
+		if err != nil {
+			return err
+		}
+		for _, request := range requests {
 			s.start(request)
-			frame = rest
 		}
 	}
 }

@@ -1,46 +1,52 @@
 package main
 
+// The messages of docs/reference/driver-protocol.md, and our additions to them (../protocol.py).
+
 import (
-	"encoding/binary"
-	"io"
-	"sync"
+	"strings"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/tinylib/msgp/msgp"
 )
 
-// The operations of a request, as in process.py.
+const protocolVersion = 1
+
+// The operations of every driver; raw.go has those of RawKV.
 const (
-	opBegin            = iota // starts a transaction, without a reply: its first request gets the error
-	opGet                     // reads keys, each with a request to TiKV
-	opBatchGet                // reads keys, all of a region with one request to TiKV
-	opScan                    // reads at most `limit` keys from keys[0] to keys[1]
-	opLock                    // locks keys and returns their newest values
-	opCommit                  // commits
-	opRollback                // releases all locks and forgets the transaction
-	opTimestamp               // gets a timestamp
-	opClose                   // closes the client
-	opCollectGarbage          // raises the safe point to ts, after it has resolved all older locks
-	opCountOldVersions        // counts the versions of the keys that no snapshot at or after ts shows
-	opCompact                 // lets all stores compact their files
-	opReadReplica             // reads keys at ts from the replica with the number `limit` of each region
-	opScanReverse             // reads at most `limit` keys from before keys[1] down to keys[0]
-	opDisturb                 // starts the faults of single requests with the seed ts; 0 ends them
-	opHold                    // holds the requests that the keys name, and releases all others
-	opResolveLocks            // resolves all locks from keys[0] to keys[1]
-	opRaw                     // makes the call of RawKV with the number `limit`
-	opFindSafeReplica         // finds a replica from keys[0] to keys[1] whose safe timestamp is at least ts
-	opReadSafeReplica         // reads keys[2:] at ts from the replica with the address keys[0] and the route keys[1]
-	opSweepLocks              // resolves each expired lock from keys[0] to keys[1] once, and reports the outcomes
-	opSubscribe               // opens the subscription `txn` to the commits above ts from keys[0] to keys[1]
-	opReceive                 // returns the next messages of the subscription `txn`
-	opUnsubscribe             // closes the subscription `txn`, without a reply
-	opResolveExpired          // resolves the expired locks from keys[0] to keys[1], and returns the oldest others
-	opHoldGarbage             // sets the safe point of the service keys[0] to ts for `limit` seconds
-	opHighestSafePoint        // returns the timestamp up to which garbage may be collected
+	opHello       = "hello"
+	opBegin       = "begin"
+	opGet         = "get"
+	opBatchGet    = "batch-get"
+	opScan        = "scan"
+	opScanReverse = "scan-reverse"
+	opLock        = "lock"
+	opCommit      = "commit"
+	opRollback    = "rollback"
+	opTimestamp   = "timestamp"
+	opClose       = "close"
 )
 
-// The modes of a transaction or a snapshot, as in process.py.
+// The operations for the harness's own work.
+const (
+	opCollectGarbage   = "collect-garbage"    // resolves all locks below ts, and raises the safe point to it
+	opCountOldVersions = "count-old-versions" // counts the versions of the keys that no snapshot from ts on shows
+	opCompact          = "compact"            // lets all stores compact their files
+	opReadReplica      = "read-replica"       // reads keys at ts from one replica of each region
+	opDisturb          = "disturb"            // starts the faults of single requests with a seed, or ends them
+	opHold             = "hold"               // holds the requests that `held` names, and releases all others
+	opResolveLocks     = "resolve-locks"      // resolves all locks from start to end
+	opFindSafeReplica  = "find-safe-replica"  // finds a replica whose safe timestamp is at least ts
+	opReadSafeReplica  = "read-safe-replica"  // reads keys at ts from the replica with this address and route
+	opSweepLocks       = "sweep-locks"        // resolves each expired lock once, and reports the outcomes
+	opSubscribe        = "subscribe"          // opens a subscription to the commits above ts from start to end
+	opReceive          = "receive"            // returns the next messages of a subscription
+	opUnsubscribe      = "unsubscribe"        // closes a subscription, without a reply
+	opResolveExpired   = "resolve-expired"    // resolves the expired locks, and returns the oldest others
+	opHoldGarbage      = "hold-garbage"       // sets the safe point of a service to ts for some seconds
+	opHighestSafePoint = "highest-safe-point" // returns the timestamp up to which garbage may be collected
+	opWire             = "wire"               // asks what another driver has sent, see wire.go
+)
+
+// The modes of a transaction or a snapshot.
 const (
 	flagPessimistic = 1 << iota
 	flagAsyncCommit
@@ -51,138 +57,84 @@ const (
 	flagFair
 )
 
-// request is an array in msgpack. Writes are applied before the operation.
-type request struct {
-	id      uint64 // of the reply; 0: none is wanted
-	op      int
-	client  uint64 // a logical client, which connects at its first request
-	txn     uint64 // the transaction or the subscription; 0: read from a snapshot at `ts`
-	timeout int64  // in milliseconds
-	flags   int
-	ts      uint64
-	limit   int
-	keys    [][]byte
-	writes  []write
+// flagOf has the flag for each word of the protocol that is no default.
+var flagOf = map[string]int{
+	"pessimistic": flagPessimistic, "fair": flagFair, "follower": flagFollower, "stale": flagStale,
+	"async": flagAsyncCommit, "one-phase": flagOnePhase, "pipelined": flagPipelined,
 }
 
-// The kinds of writes, as in process.py.
+// request is a message of the harness. Writes are applied before the operation.
+type request struct {
+	id           uint64 // of the reply; 0: none is wanted
+	op           string
+	client       uint64 // a logical client, which connects at its first request
+	txn          uint64 // 0: read from a snapshot at `ts`
+	timeout      int64  // in milliseconds
+	flags        int
+	ts           uint64
+	keys, values [][]byte
+	expected     []byte // nil: the key must be absent
+	start, end   []byte
+	limit        int
+	writes       []write
+	pd           []string
+	access       access
+
+	// Our additions.
+	deadlinePercent int // of the usual duration of a commit
+	replica         int
+	address         string
+	route           []byte
+	seed            uint64
+	held            []string
+	subscription    uint64
+	service         string
+	seconds         int64
+}
+
+func (r *request) isRaw() bool { return strings.HasPrefix(r.op, "raw-") }
+
+// The kinds of writes.
 const (
-	writePut = iota
-	writeInsert
-	writeDelete
+	writePut    = "put"
+	writeInsert = "insert"
+	writeDelete = "delete"
 )
 
 type write struct {
-	kind       int
+	kind       string
 	key, value []byte
 }
 
-// decoder reads msgpack and keeps the first error.
-type decoder struct {
-	rest []byte
-	err  error
-}
-
-func take[T any](d *decoder, read func([]byte) (T, []byte, error)) (value T) {
-	if d.err == nil {
-		value, d.rest, d.err = read(d.rest)
-	}
-	return value
-}
-
-// decode reads one request. Its keys and values refer to `frame`.
-func decode(frame []byte) (*request, []byte, error) {
-	d := &decoder{rest: frame}
-	take(d, msgp.ReadArrayHeaderBytes)
-	r := &request{
-		id:      take(d, msgp.ReadUint64Bytes),
-		op:      take(d, msgp.ReadIntBytes),
-		client:  take(d, msgp.ReadUint64Bytes),
-		txn:     take(d, msgp.ReadUint64Bytes),
-		timeout: take(d, msgp.ReadInt64Bytes),
-		flags:   take(d, msgp.ReadIntBytes),
-		ts:      take(d, msgp.ReadUint64Bytes),
-		limit:   take(d, msgp.ReadIntBytes),
-	}
-	for count := take(d, msgp.ReadArrayHeaderBytes); count > 0 && d.err == nil; count-- {
-		r.keys = append(r.keys, take(d, msgp.ReadBytesZC))
-	}
-	for count := take(d, msgp.ReadArrayHeaderBytes); count > 0 && d.err == nil; count-- {
-		take(d, msgp.ReadArrayHeaderBytes)
-		r.writes = append(r.writes, write{
-			kind: take(d, msgp.ReadIntBytes), key: take(d, msgp.ReadBytesZC), value: take(d, msgp.ReadBytesZC),
-		})
-	}
-	return r, d.rest, d.err
-}
-
-// reply answers the request with the same id. It is an array in msgpack, see GoReply in process.py.
+// reply answers the request with the same id.
 type reply struct {
 	id          uint64
 	word        string // the word of an error in cluster/api/errors.py; empty: success
 	message     string
 	startTS     uint64
 	forUpdateTS uint64
-	commitTS    uint64   // of opCommit; for other operations their number, see GoReply in process.py
-	mode        string   // how the transaction was committed
+	commitTS    uint64
+	mode        string // how the transaction was committed, in client-go's words
+	ts          uint64
+	keys        [][]byte // of a scan
 	values      [][]byte // nil: the key is absent
-	sources     []source
-	said        string            // the error by which client-go denied a commit that may have happened
-	expiredUS   int64             // the deadline of a hurried commit, if it has ended the commit
-	faults      []requestFault    // what was done to its requests
-	attempts    []int             // for each key of a raw write, the requests that may have written it
-	metLock     *kvrpcpb.LockInfo // for the message of an error; it is not sent
-}
+	swapped     bool
+	isHello     bool
 
-func (r *reply) append(out []byte) []byte {
-	values := make([]any, len(r.values))
-	for i, value := range r.values {
-		if value != nil {
-			values[i] = value
-		}
-	}
-	sources := mapped(r.sources, func(s source) any { return []any{s.store, s.servedAs} })
-	done := mapped(r.faults, func(f requestFault) any { return []any{f.fault, f.request, f.key, f.ms, f.startTS} })
-	out, _ = msgp.AppendIntf(out, []any{ // it knows all these types
-		r.id, r.word, r.message, r.startTS, r.forUpdateTS, r.commitTS, r.mode, values, sources, r.said, r.expiredUS,
-		done, r.attempts,
-	})
-	return out
-}
+	// Our additions.
+	sources    []source
+	said       string         // the error by which client-go denied a commit that may have happened
+	expiredUS  int64          // the deadline of a hurried commit, if it has ended the commit
+	faults     []requestFault // what was done to its requests
+	attempts   []int          // for each key of a raw write, the requests that may have written it
+	count      uint64         // of versions, stores, locks or held requests
+	counts     map[string]int // of the injected faults
+	safePoint  uint64
+	region     uint64
+	start, end []byte
+	address    string
+	route      []byte
+	records    [][]byte // locks or messages of the feed, each encoded by itself
 
-func mapped[T, U any](all []T, change func(T) U) (changed []U) {
-	for _, each := range all {
-		changed = append(changed, change(each))
-	}
-	return changed
-}
-
-// replies writes replies. Those that become ready during a write go into one frame together.
-type replies struct {
-	out     io.Writer
-	mu      sync.Mutex
-	ready   []byte
-	count   uint32
-	writing bool
-}
-
-func (r *replies) send(answer *reply) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.ready = answer.append(r.ready)
-	r.count++
-	if r.writing {
-		return // the goroutine that writes takes this reply too
-	}
-	r.writing = true
-	for r.count > 0 {
-		frame := msgp.AppendArrayHeader(make([]byte, 4, len(r.ready)+9), r.count)
-		frame = append(frame, r.ready...)
-		binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
-		r.ready, r.count = r.ready[:0], 0
-		r.mu.Unlock()
-		_, _ = r.out.Write(frame) // if it fails, the socket is closed and the process ends
-		r.mu.Lock()
-	}
-	r.writing = false
+	metLock *kvrpcpb.LockInfo // for the message of an error; it is not sent
 }

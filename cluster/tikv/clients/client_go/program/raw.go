@@ -14,16 +14,16 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 )
 
-// The calls of opRaw, as RAW_CALLS in cluster/api/raw.py.
+// The operations of RawKV.
 const (
-	rawGet = iota
-	rawBatchGet
-	rawScan
-	rawPut
-	rawBatchPut
-	rawDelete
-	rawBatchDelete
-	rawCompareAndSwap
+	rawGet            = "raw-get"
+	rawBatchGet       = "raw-batch-get"
+	rawScan           = "raw-scan"
+	rawPut            = "raw-put"
+	rawBatchPut       = "raw-batch-put"
+	rawDelete         = "raw-delete"
+	rawBatchDelete    = "raw-batch-delete"
+	rawCompareAndSwap = "raw-cas"
 )
 
 // rawOnly forbids transactions: with API version 1 they must not share a cluster with raw keys.
@@ -54,60 +54,53 @@ func (c *client) connectRaw() (*rawkv.Client, error) {
 	return c.raw, nil
 }
 
-// callRaw makes the call with the number `limit`. Its `writes` have the keys and values, see RawStore in raw.py.
+// callRaw makes a call of RawKV, and counts the attempts of a write.
 func (c *client) callRaw(ctx context.Context, r *request, answer *reply) error {
-	var keys, values [][]byte
-	for _, each := range r.writes {
-		keys, values = append(keys, each.key), append(values, nil)
-		if each.kind != writeDelete {
-			values[len(values)-1] = each.value
-		}
-	}
 	seen := &rawAttempts{byKey: map[string]int{}}
 	disturbed := &witness{} // only the faults of single requests use it
 	defer disturbed.report(answer, true)
 	ctx = context.WithValue(interceptor.WithRPCInterceptor(ctx, disturbed), rawAttemptsKey{}, seen)
 	raw, err := c.connectRaw()
 	if err == nil {
-		answer.values, err = callRawKV(ctx, raw, r.limit, keys, values)
+		err = callRawKV(ctx, raw, r, answer)
 	}
-	if r.limit == rawCompareAndSwap {
-		keys = keys[:1]
+	err = errors.Join(err, seen.hidden)
+	if r.op == rawGet || r.op == rawBatchGet || r.op == rawScan {
+		return err
 	}
-	for i := 0; r.limit >= rawPut && i < len(keys); i++ { // rawkv has waited for all its requests
-		answer.attempts = append(answer.attempts, seen.byKey[string(keys[i])])
+	for _, key := range r.keys { // rawkv has waited for all its requests
+		answer.attempts = append(answer.attempts, seen.byKey[string(key)])
 	}
-	return errors.Join(err, seen.hidden)
+	return err
 }
 
-// callRawKV makes one call of RawKV, and returns what it has read as a flat list: key, value, key, value.
-func callRawKV(ctx context.Context, raw *rawkv.Client, call int, keys, values [][]byte) (found [][]byte, err error) {
-	switch call {
+// callRawKV makes one call of RawKV, and puts what it has read into the reply.
+func callRawKV(ctx context.Context, raw *rawkv.Client, r *request, answer *reply) (err error) {
+	var found []byte
+	switch r.op {
 	case rawGet:
-		values[0], err = raw.Get(ctx, keys[0])
+		found, err = raw.Get(ctx, r.keys[0])
+		answer.values = [][]byte{found}
 	case rawBatchGet:
-		values, err = raw.BatchGet(ctx, keys)
+		answer.values, err = raw.BatchGet(ctx, r.keys)
 	case rawScan:
-		keys, values, err = raw.Scan(ctx, keys[0], keys[1], rawkv.MaxRawKVScanLimit)
+		answer.keys, answer.values, err = raw.Scan(ctx, r.start, r.end, r.limit)
 	case rawPut:
-		return nil, raw.Put(ctx, keys[0], values[0])
+		err = raw.Put(ctx, r.keys[0], r.values[0])
 	case rawBatchPut:
-		return nil, raw.BatchPut(ctx, keys, values)
+		err = raw.BatchPut(ctx, r.keys, r.values)
 	case rawDelete:
-		return nil, raw.Delete(ctx, keys[0])
+		err = raw.Delete(ctx, r.keys[0])
 	case rawBatchDelete:
-		return nil, raw.BatchDelete(ctx, keys)
+		err = raw.BatchDelete(ctx, r.keys)
 	case rawCompareAndSwap:
-		previous, swapped, err := raw.CompareAndSwap(ctx, keys[0], values[0], values[1])
-		if swapped || err != nil {
-			return nil, err
+		if found, answer.swapped, err = raw.CompareAndSwap(ctx, r.keys[0], r.expected, r.values[0]); !answer.swapped {
+			answer.values = [][]byte{found}
 		}
-		return [][]byte{keys[0], previous}, nil
+	default:
+		err = refuse(ctx, r, answer)
 	}
-	for i := 0; err == nil && i < len(keys); i++ {
-		found = append(found, keys[i], values[i])
-	}
-	return found, err
+	return err
 }
 
 // rawAttempts is what rawWitness has seen of one call. The context of the call carries it.

@@ -39,7 +39,7 @@ func TestRawWritesCountTheAttemptsThatMayHaveWritten(t *testing.T) {
 	_, placement := startCluster(t, false)
 	for _, each := range []struct {
 		name    string
-		call    int
+		call    string
 		keys    string
 		answers []any
 		want    string // the attempts, what the call has found, and whether it has failed
@@ -52,18 +52,18 @@ func TestRawWritesCountTheAttemptsThatMayHaveWritten(t *testing.T) {
 		{"batch", rawBatchPut, "ab", []any{nil, &kvrpcpb.RawBatchPutResponse{}}, "[2 2] [] false"},
 		{"delete", rawDelete, "a", []any{nil, &kvrpcpb.RawDeleteResponse{}}, "[2] [] false"},
 		{"deletes", rawBatchDelete, "ab", []any{nil, &kvrpcpb.RawBatchDeleteResponse{}}, "[2 2] [] false"},
-		{"swapped", rawCompareAndSwap, "aa", []any{&kvrpcpb.RawCASResponse{Succeed: true}}, "[1] [] false"},
-		{"not swapped", rawCompareAndSwap, "aa", []any{notSwapped}, "[0] [a 2] false"},
-		{"lost, then not swapped", rawCompareAndSwap, "aa", []any{nil, notSwapped}, "[1] [a 2] false"},
-		{"an error in a batch get", rawBatchGet, "a", []any{&kvrpcpb.RawBatchGetResponse{Pairs: broken}}, "[] [a ] true"},
+		{"swapped", rawCompareAndSwap, "a", []any{&kvrpcpb.RawCASResponse{Succeed: true}}, "[1] [] false"},
+		{"not swapped", rawCompareAndSwap, "a", []any{notSwapped}, "[0] [2] false"},
+		{"lost, then not swapped", rawCompareAndSwap, "a", []any{nil, notSwapped}, "[1] [2] false"},
+		{"an error in a batch get", rawBatchGet, "a", []any{&kvrpcpb.RawBatchGetResponse{Pairs: broken}}, "[] [] true"},
 	} {
 		raw := rawkv.ClientProbe{Client: (&rawkv.Client{}).SetAtomicForCAS(true)}
 		raw.SetRegionCache(tikv.NewRegionCache(placement))
 		t.Cleanup(raw.GetRegionCache().Close)
 		raw.SetRPCClient(rawWitness{&rawAnswers{left: each.answers}})
-		asked, answer := &request{limit: each.call}, &reply{}
+		asked, answer := &request{op: each.call, expected: []byte("0")}, &reply{}
 		for i, key := range []byte(each.keys) {
-			asked.writes = append(asked.writes, write{writePut, []byte{key}, []byte{'1' + byte(i)}})
+			asked.keys, asked.values = append(asked.keys, []byte{key}), append(asked.values, []byte{'1' + byte(i)})
 		}
 		err := (&client{raw: raw.Client}).callRaw(context.Background(), asked, answer)
 		if got := fmt.Sprintf("%v %s %t", answer.attempts, answer.values, err != nil); got != each.want {

@@ -41,11 +41,13 @@ func (s *reader) open(connection *txnkv.Client, snapshot *txnsnapshot.KVSnapshot
 func (s *reader) read(ctx context.Context, r *request, answer *reply) (err error) {
 	switch r.op {
 	case opScan, opScanReverse:
-		answer.values, err = s.scan(ctx, r.keys[0], r.keys[1], r.limit, r.op == opScanReverse)
+		answer.keys, answer.values, err = s.scan(ctx, r.start, r.end, r.limit, r.op == opScanReverse)
 	case opBatchGet:
 		answer.values, err = s.batchGet(ctx, r.keys)
-	default:
+	case opGet:
 		answer.values, err = s.get(ctx, r.keys)
+	default:
+		err = refuse(ctx, r, answer)
 	}
 	answer.sources, answer.metLock = s.witness.takeReads(), s.witness.metLock()
 	return err
@@ -80,10 +82,10 @@ func (s *reader) batchGet(ctx context.Context, keys [][]byte) ([][]byte, error) 
 	return values, err
 }
 
-// scan reads at most `limit` keys of start <= key < end, and returns a flat list: key, value, key, value.
-func (s *reader) scan(ctx context.Context, start, end []byte, limit int, reverse bool) (pairs [][]byte, err error) {
+// scan reads at most `limit` keys of start <= key < end, and returns them and their values.
+func (s *reader) scan(ctx context.Context, start, end []byte, limit int, reverse bool) (keys, values [][]byte, _ error) {
 	if limit == 0 || (len(end) > 0 && bytes.Compare(start, end) >= 0) {
-		return nil, nil
+		return nil, nil, nil
 	}
 	// client-go has no time limit for a scan, but it stops its retries.
 	stop := context.AfterFunc(ctx, func() { atomic.StoreUint32(&s.killed, 1) })
@@ -101,14 +103,14 @@ func (s *reader) scan(ctx context.Context, start, end []byte, limit int, reverse
 	s.snapshot.SetScanBatchSize(min(batch, maxScanBatch))
 	found, err := iterate(from, to)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer found.Close()
-	for len(pairs) < 2*limit && found.Valid() {
-		pairs = append(pairs, bytes.Clone(found.Key()), bytes.Clone(found.Value()))
+	for len(keys) < limit && found.Valid() {
+		keys, values = append(keys, bytes.Clone(found.Key())), append(values, bytes.Clone(found.Value()))
 		if err = found.Next(); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
-	return pairs, nil
+	return keys, values, nil
 }

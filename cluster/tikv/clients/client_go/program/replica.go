@@ -22,7 +22,7 @@ func preferZone(snapshot *txnsnapshot.KVSnapshot) {
 	}
 }
 
-// readReplica reads keys at r.ts from the replica with the number r.limit of each region, in the order of store ids. The
+// readReplica reads keys at r.ts from replica number r.replica of each region, in the order of store ids. The
 // reply has a source for each key.
 //
 // It uses a new connection: after faults, the old one avoids stores that it takes for slow, for up to a minute.
@@ -44,7 +44,7 @@ func readReplica(ctx context.Context, connection *txnkv.Client, r *request, answ
 	}
 	values, sources := map[string][]byte{}, map[string]source{}
 	for region, keys := range regions {
-		store, err := storeOf(connection, region, r.limit)
+		store, err := storeOf(connection, region, r.replica)
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ func TestEachReplicaAnswersInTurn(t *testing.T) {
 	followers := 0
 	for replica, store := range cluster.stores {
 		answer := &reply{}
-		r := &request{ts: 7, limit: replica, keys: keys}
+		r := &request{ts: 7, replica: replica, keys: keys}
 		if err := readReplica(context.Background(), placement.connect(t), r, answer); err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestEachReplicaAnswersInTurn(t *testing.T) {
 func TestAnAnswerOfAnotherReplicaIsAnError(t *testing.T) {
 	cluster, placement := startCluster(t, true)
 	cluster.cannot[cluster.stores[1].address] = true
-	r := &request{ts: 7, limit: 1, keys: [][]byte{[]byte("a")}}
+	r := &request{ts: 7, replica: 1, keys: [][]byte{[]byte("a")}}
 	err := readReplica(context.Background(), placement.connect(t), r, &reply{})
 	if err == nil || !strings.Contains(err.Error(), "the store at "+cluster.stores[1].address+" was to answer, but") {
 		t.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -68,17 +67,17 @@ func (s *switchboard) draw() float64 {
 	return s.random.Float64()
 }
 
-// disturb starts the faults with the seed r.ts. With 0 it ends them, waits for the late requests, and reports.
+// disturb starts the faults with r.seed. With 0 it ends them, waits for the late requests, and reports.
 func (s *switchboard) disturb(ctx context.Context, r *request, answer *reply) error {
 	s.round.Lock()
-	s.on.Store(r.ts != 0)
+	s.on.Store(r.seed != 0)
 	s.round.Unlock()
-	if r.ts != 0 {
+	if r.seed != 0 {
 		s.used.Store(true)
 		atomic.StoreUint64(&transaction.ManagedLockTTL, lockLifetimeMS)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.random = rand.New(rand.NewPCG(r.ts, 0))
+		s.random = rand.New(rand.NewPCG(r.seed, 0))
 		return nil
 	}
 	for s.underWay.Load() > 0 {
@@ -88,9 +87,7 @@ func (s *switchboard) disturb(ctx context.Context, r *request, answer *reply) er
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for name, count := range s.counts {
-		answer.values = append(answer.values, []byte(name), []byte(strconv.Itoa(count)))
-	}
+	answer.counts = s.counts
 	answer.faults = s.afterwards
 	s.afterwards = nil
 	s.counts = map[string]int{}
@@ -106,18 +103,18 @@ func (s *switchboard) count(done requestFault, isAfterwards bool) {
 	}
 }
 
-// setHeld holds the requests that r.keys name, and releases all others. The reply has how many were waiting.
+// setHeld holds the requests that r.held names, and releases all others. The reply has how many were waiting.
 func (s *switchboard) setHeld(_ context.Context, r *request, answer *reply) error {
 	s.used.Store(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.held = map[string]bool{}
-	for _, each := range r.keys {
-		s.held[string(each)] = true
+	for _, each := range r.held {
+		s.held[each] = true
 	}
 	close(s.changed)
 	s.changed = make(chan struct{})
-	answer.commitTS = uint64(s.waiting)
+	answer.count = uint64(s.waiting)
 	return nil
 }
 

@@ -118,8 +118,8 @@ func TestALateCommitIsUndeterminedAndArrivesBeforeTheDrainEnds(t *testing.T) {
 		t.Errorf("%q after %q", answer.word, done(answer))
 	}
 	report := drain(t)
-	if len(arrived) != 2 || fmt.Sprintf("%s", report.values) != "[late commit 1]" {
-		t.Errorf("%d commits have arrived, and the report has %s", len(arrived), report.values)
+	if len(arrived) != 2 || fmt.Sprint(report.counts) != "map[late commit:1]" {
+		t.Errorf("%d commits have arrived, and the report has %v", len(arrived), report.counts)
 	}
 }
 
@@ -186,12 +186,12 @@ func TestReadsStayWithAFormerLeaderUntilItRefuses(t *testing.T) {
 
 func TestOnlyTheNamedRequestsAreHeld(t *testing.T) {
 	switchOn(t)
-	setHeld := func(held ...[]byte) uint64 {
+	setHeld := func(held ...string) uint64 {
 		answer := &reply{}
-		_ = faults.setHeld(context.Background(), &request{keys: held}, answer)
-		return answer.commitTS
+		_ = faults.setHeld(context.Background(), &request{held: held}, answer)
+		return answer.count
 	}
-	spy, rule := &recordingClient{}, []byte("commit in 78")
+	spy, rule := &recordingClient{}, "commit in 78"
 	client := &faultyClient{Client: spy}
 	setHeld(rule)
 	send(client, "other kind", 78, tikvrpc.CmdPrewrite, &kvrpcpb.PrewriteRequest{})

@@ -29,17 +29,16 @@ func ownSafePoint(kv *txnkv.Client) (keyspace uint32, hasOwn bool) {
 	return meta.GetId(), slices.Contains([]string{"keyspace_level", "keyspace_level_gc", "v2"}, kind)
 }
 
-// holdGarbage sets the safe point of the service r.keys[0] to r.ts for r.limit seconds, or drops it. It returns the
+// holdGarbage sets the safe point of r.service to r.ts for r.seconds, or drops it. It returns the
 // lowest safe point of all services: of the cluster or of the keyspace, whichever is higher.
 func holdGarbage(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) error {
-	service := string(r.keys[0])
-	seconds := int64(cmp.Or(r.limit, -1)) // in a keyspace, PD 8 drops it only for a negative lifetime
-	lowest, err := kv.GetPDClient().UpdateServiceGCSafePoint(ctx, service, seconds, r.ts)
+	seconds := cmp.Or(r.seconds, -1) // in a keyspace, PD 8 drops it only for a negative lifetime
+	lowest, err := kv.GetPDClient().UpdateServiceGCSafePoint(ctx, r.service, seconds, r.ts)
 	if keyspace, hasOwn := ownSafePoint(kv); hasOwn {
-		own, failure := kv.GetPDClient().UpdateServiceSafePointV2(ctx, keyspace, service, seconds, r.ts)
+		own, failure := kv.GetPDClient().UpdateServiceSafePointV2(ctx, keyspace, r.service, seconds, r.ts)
 		lowest, err = max(lowest, own), errors.Join(ignoring(onlyKeyspacesCollect, err), failure)
 	}
-	answer.commitTS = lowest
+	answer.safePoint = lowest
 	return err
 }
 
@@ -62,7 +61,7 @@ func highestSafePoint(ctx context.Context, kv *txnkv.Client, _ *request, answer 
 		return err
 	}
 	announced, err := strconv.ParseUint(cmp.Or(saved, "0"), 10, 64)
-	answer.commitTS = max(collected, announced)
+	answer.safePoint = max(collected, announced)
 	return err
 }
 

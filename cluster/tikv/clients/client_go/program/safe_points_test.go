@@ -49,8 +49,8 @@ func TestTheSafePointOfAKeyspaceCountsOnlyIfItHasItsOwn(t *testing.T) {
 		ts, err := collectedUpTo(t.Context(), f.cluster.kv, safePoints{})
 		wantEqual(t, []any{ts, err}, []any{want.ts, nil})
 		var answer reply
-		err = holdGarbage(t.Context(), f.cluster.kv, &request{keys: [][]byte{[]byte("feed")}}, &answer)
-		wantEqual(t, []any{answer.commitTS, f.cluster.asked, err}, []any{want.ts, want.drops, nil})
+		err = holdGarbage(t.Context(), f.cluster.kv, &request{service: "feed"}, &answer)
+		wantEqual(t, []any{answer.safePoint, f.cluster.asked, err}, []any{want.ts, want.drops, nil})
 	}
 }
 

@@ -31,14 +31,14 @@ type staleTarget struct {
 	route   kvrpcpb.Context
 }
 
-// findSafeReplica picks a random region from r.keys[0] to r.keys[1], and a random replica of it whose safe timestamp is
-// at least r.ts. The reply has that timestamp, and four values: the address, the route, and the region's start and end.
+// findSafeReplica picks a random region from r.start to r.end, and a random replica of it whose safe timestamp is
+// at least r.ts. The reply has that timestamp, the address, the route, and the region's start and end.
 func findSafeReplica(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) error {
 	if rand.Float64() < cachedShare && probeRegion(ctx, kv, r, answer) == nil {
 		return nil
 	}
 	backoff := tikv.NewBackofferWithVars(ctx, locateBackoffMS, nil)
-	if _, err := kv.GetRegionCache().LoadRegionsInKeyRange(backoff, r.keys[0], r.keys[1]); err != nil {
+	if _, err := kv.GetRegionCache().LoadRegionsInKeyRange(backoff, r.start, r.end); err != nil {
 		return err
 	}
 	return probeRegion(ctx, kv, r, answer)
@@ -49,7 +49,7 @@ func findSafeReplica(ctx context.Context, kv *txnkv.Client, r *request, answer *
 // A replica reveals its safe timestamp when it refuses a newer stale read. A leader with a lease serves that read
 // instead, so it is never chosen. The probe uses a timestamp from PD: one of the future could raise a store's max_ts.
 func probeRegion(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) error {
-	region, err := randomRegion(ctx, kv, r.keys[0], r.keys[1])
+	region, err := randomRegion(ctx, kv, r.start, r.end)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func probeRegion(ctx context.Context, kv *txnkv.Client, r *request, answer *repl
 	if err != nil {
 		return err
 	}
-	key := []byte(max(string(r.keys[0]), string(region.StartKey)))
+	key := []byte(max(string(r.start), string(region.StartKey)))
 	for _, target := range shuffledReplicas(kv, region) {
 		found, err := target.batchGet(ctx, kv, [][]byte{key}, now, probeTimeout)
 		safeTS := found.GetRegionError().GetDataIsNotReady().GetSafeTs()
@@ -65,8 +65,8 @@ func probeRegion(ctx context.Context, kv *txnkv.Client, r *request, answer *repl
 			continue
 		}
 		route, err := target.route.Marshal()
-		answer.commitTS = safeTS
-		answer.values = [][]byte{[]byte(target.address), route, region.StartKey, region.EndKey}
+		answer.ts, answer.address, answer.route = safeTS, target.address, route
+		answer.start, answer.end = region.StartKey, region.EndKey
 		return err
 	}
 	return fmt.Errorf("no replica of region %d has reported a recent safe timestamp", region.Id)
@@ -102,15 +102,14 @@ func shuffledReplicas(kv *txnkv.Client, region *metapb.Region) (targets []staleT
 	return targets
 }
 
-// readSafeReplica reads r.keys[2:] at r.ts from the replica whose address and route are the first two keys. It asks no
+// readSafeReplica reads r.keys at r.ts from the replica that r.address and r.route name. It asks no
 // other replica, so it fails if that one refuses or has a lock.
 func readSafeReplica(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) error {
-	target := staleTarget{address: string(r.keys[0])}
-	if err := target.route.Unmarshal(r.keys[1]); err != nil {
+	target := staleTarget{address: r.address}
+	if err := target.route.Unmarshal(r.route); err != nil {
 		return err
 	}
-	keys := r.keys[2:]
-	found, err := target.batchGet(ctx, kv, keys, r.ts, attemptTimeout)
+	found, err := target.batchGet(ctx, kv, r.keys, r.ts, attemptTimeout)
 	if err != nil {
 		return err
 	}
@@ -128,7 +127,7 @@ func readSafeReplica(ctx context.Context, kv *txnkv.Client, r *request, answer *
 	if failure != nil {
 		return fmt.Errorf("the store at %s could not read a key: %v", target.address, failure)
 	}
-	answer.values = mapped(keys, func(key []byte) []byte { return values[string(key)] })
+	answer.values = mapped(r.keys, func(key []byte) []byte { return values[string(key)] })
 	answer.sources = []source{{target.address, "safe-ts"}}
 	return nil
 }

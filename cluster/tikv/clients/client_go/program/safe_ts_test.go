@@ -51,7 +51,7 @@ func withSafeTimestamps(t *testing.T, second, third uint64) (*fakeCluster, *stal
 
 func findSince(cluster *fakeCluster, oldestTS uint64) (*reply, error) {
 	found := &reply{}
-	r := &request{ts: oldestTS, keys: [][]byte{[]byte("a"), []byte("z")}}
+	r := &request{ts: oldestTS, start: []byte("a"), end: []byte("z")}
 	return found, findSafeReplica(context.Background(), cluster.kv, r, found)
 }
 
@@ -61,8 +61,8 @@ func TestEveryFollowerWithARecentSafeTimestampIsChosen(t *testing.T) {
 		chosen := map[uint64]bool{}
 		for range 100 {
 			if found, err := findSince(cluster, oldestTS); err == nil {
-				chosen[found.commitTS] = true
-				if found.commitTS < oldestTS || found.commitTS != stores.safeTS[string(found.values[0])] {
+				chosen[found.ts] = true
+				if found.ts < oldestTS || found.ts != stores.safeTS[found.address] {
 					t.Fatal(oldestTS, found)
 				}
 			}
@@ -80,7 +80,7 @@ func TestOnlyTheChosenReplicaIsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	address := cluster.stores[2].address
-	r := &request{ts: found.commitTS, keys: append(found.values[:2], []byte("absent"), []byte("a"))}
+	r := &request{ts: found.ts, address: found.address, route: found.route, keys: [][]byte{[]byte("absent"), []byte("a")}}
 	answer := &reply{}
 	err = readSafeReplica(context.Background(), cluster.kv, r, answer)
 	if err != nil || answer.values[0] != nil || string(answer.values[1]) != "1" || answer.sources[0].store != address {

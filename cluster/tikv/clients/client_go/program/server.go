@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"sync"
 	"time"
@@ -30,7 +31,7 @@ type server struct {
 }
 
 // ofConnection has the operations that need a connection, but no transaction.
-var ofConnection = map[int]func(context.Context, *txnkv.Client, *request, *reply) error{
+var ofConnection = map[string]func(context.Context, *txnkv.Client, *request, *reply) error{
 	opTimestamp: timestamp, opCollectGarbage: collectGarbage, opCountOldVersions: countOldVersions, opCompact: compact,
 	opResolveLocks: resolveLocks, opGet: readSnapshot, opBatchGet: readSnapshot, opScan: readSnapshot,
 	opScanReverse: readSnapshot, opFindSafeReplica: findSafeReplica, opReadSafeReplica: readSafeReplica,
@@ -40,6 +41,10 @@ var ofConnection = map[int]func(context.Context, *txnkv.Client, *request, *reply
 
 // start lets a goroutine carry out the request.
 func (s *server) start(r *request) {
+	if r.op == opHello {
+		s.hello(r)
+		return
+	}
 	c := s.clients[r.client]
 	if c == nil {
 		c = &client{addresses: s.addresses, subscriptions: map[uint64]*subscription{}}
@@ -56,8 +61,10 @@ func (s *server) start(r *request) {
 		go t.begin(r)
 	case r.op == opReadReplica:
 		go s.answer(background, r, c.readReplica)
-	case r.op == opRaw:
+	case r.isRaw():
 		go s.answer(background, r, c.callRaw)
+	case r.op == opWire:
+		go s.answer(background, r, c.askWire)
 	case r.op == opDisturb:
 		go s.answer(background, r, faults.disturb)
 	case r.op == opHold:
@@ -70,8 +77,10 @@ func (s *server) start(r *request) {
 		}
 		delete(s.clients, r.client)
 		go s.answer(background, r, c.close)
-	case r.txn == 0:
+	case r.txn == 0 && ofConnection[r.op] != nil:
 		go s.answer(background, r, c.carryOut)
+	case t == nil:
+		go s.answer(background, r, refuse)
 	case r.op == opCommit: // the last request of a transaction; nothing stops it but its time limit
 		delete(s.txns, r.txn)
 		go s.answer(background, r, t.commit)
@@ -82,6 +91,10 @@ func (s *server) start(r *request) {
 	default:
 		go s.answer(t.ctx, r, t.carryOut)
 	}
+}
+
+func refuse(_ context.Context, r *request, _ *reply) error {
+	return &refused{fmt.Errorf("the operation %q or its transaction is unknown", r.op)}
 }
 
 // answer calls `work` with the time limit of the request, and sends its reply if one is wanted. Not everything in
@@ -100,7 +113,7 @@ func (s *server) answer(parent context.Context, r *request, work func(context.Co
 	defer context.AfterFunc(ctx, func() {
 		time.Sleep(grace)
 		answer := &reply{id: r.id, word: "unavailable", message: "client-go does not return"}
-		if r.op == opCommit || r.op == opCollectGarbage || r.op == opRaw {
+		if r.op == opCommit || r.op == opCollectGarbage || r.isRaw() {
 			answer.word = "undetermined"
 		}
 		done <- answer
@@ -152,7 +165,7 @@ func (c *client) carryOut(ctx context.Context, r *request, answer *reply) error 
 }
 
 func timestamp(ctx context.Context, kv *txnkv.Client, _ *request, answer *reply) (err error) {
-	answer.commitTS, err = kv.GetTimestamp(ctx)
+	answer.ts, err = kv.GetTimestamp(ctx)
 	return err
 }
 

@@ -41,7 +41,7 @@ func idOf(lock *txnlock.Lock) lockID {
 	return lockID{strconv.QuoteToASCII(string(lock.Key)), lock.LockType.String(), lock.TxnID, lock.LockForUpdateTS}
 }
 
-// sweepLocks resolves each expired lock from r.keys[0] to r.keys[1] once, and scans again. Each value of the reply is a
+// sweepLocks resolves each expired lock from r.start to r.end once, and scans again. Each record of the reply is a
 // sweptLock in JSON.
 func sweepLocks(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) error {
 	now, err := kv.GetTimestamp(ctx)
@@ -49,7 +49,7 @@ func sweepLocks(ctx context.Context, kv *txnkv.Client, r *request, answer *reply
 		return err
 	}
 	scan := func() ([]*txnlock.Lock, error) {
-		return locksBetween(tikv.NewBackofferWithVars(ctx, sweepBackoffMS, nil), kv, r.keys[0], r.keys[1], now)
+		return locksBetween(tikv.NewBackofferWithVars(ctx, sweepBackoffMS, nil), kv, r.start, r.end, now)
 	}
 	before, err := scan()
 	if err != nil || len(before) == 0 {
@@ -77,7 +77,7 @@ func sweepLocks(ctx context.Context, kv *txnkv.Client, r *request, answer *reply
 			each = sweptLock{id, "gone", ""}
 		}
 		encoded, _ := json.Marshal(each) // it has only texts and numbers
-		answer.values = append(answer.values, encoded)
+		answer.records = append(answer.records, encoded)
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func resolveIfExpired(ctx context.Context, kv *txnkv.Client, lock *txnlock.Lock,
 	watch := func(send interceptor.RPCInterceptorFunc) interceptor.RPCInterceptorFunc {
 		return func(store string, req *tikvrpc.Request) (*tikvrpc.Response, error) {
 			resp, err := send(store, req)
-			if err == nil && acknowledgesRemoval(lock, req, resp) {
+			if isServed(resp, err) && acknowledgesRemoval(lock, req, resp) {
 				acknowledged.Store(true)
 			}
 			return resp, err
@@ -112,11 +112,8 @@ func resolveIfExpired(ctx context.Context, kv *txnkv.Client, lock *txnlock.Lock,
 	}
 }
 
-// acknowledgesRemoval reports whether an answer to a request of the lock's resolver promises that the lock is gone.
+// acknowledgesRemoval reports whether a served request of the lock's resolver promises that the lock is gone.
 func acknowledgesRemoval(lock *txnlock.Lock, req *tikvrpc.Request, resp *tikvrpc.Response) bool {
-	if regionError, err := resp.GetRegionError(); err != nil || regionError != nil {
-		return false
-	}
 	isLocked := func(key []byte) bool { return bytes.Equal(key, lock.Key) }
 	switch found := resp.Resp.(type) {
 	case *kvrpcpb.CheckTxnStatusResponse:

@@ -25,6 +25,18 @@ type lockedStore struct {
 	isGone     bool
 }
 
+// connect completes the lock, and returns a client whose requests this store answers.
+func (s *lockedStore) connect(t *testing.T) *txnkv.Client {
+	_, placement := startCluster(t, false)
+	s.Client = tikv.NewRPCClient()
+	s.lock.PrimaryLock = []byte("p")
+	s.lock.LockVersion = oracle.GoTimeToTS(time.Now().Add(-time.Minute))
+	connection, err := tikv.NewTestTiKVStore(s, placement, nil, nil, 0)
+	wantEqual(t, err, nil)
+	t.Cleanup(func() { connection.Close() })
+	return &txnkv.Client{KVStore: connection}
+}
+
 func (s *lockedStore) SendRequest(
 	_ context.Context, _ string, req *tikvrpc.Request, _ time.Duration,
 ) (*tikvrpc.Response, error) {
@@ -65,25 +77,17 @@ func TestALockSurvivesOnlyIfAStoreHasAcknowledgedItsRemoval(t *testing.T) {
 		"refused":     {lockedStore{lock: secondary, refusal: &kvrpcpb.KeyError{Abort: "no"}}, "failed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, placement := startCluster(t, false)
 			store := &each.store
-			store.Client = tikv.NewRPCClient()
-			store.lock.PrimaryLock = []byte("p")
-			store.lock.LockVersion = oracle.GoTimeToTS(time.Now().Add(-time.Minute))
-			connection, err := tikv.NewTestTiKVStore(store, placement, nil, nil, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer connection.Close()
+			connection := store.connect(t)
 			for range 2 { // the second sweep must ask the store again
 				store.isGone = false
 				var answer reply
-				all := &request{keys: [][]byte{{0}, {0xff}}}
-				if err = sweepLocks(t.Context(), &txnkv.Client{KVStore: connection}, all, &answer); err != nil {
+				all := &request{start: []byte{0}, end: []byte{0xff}}
+				if err := sweepLocks(t.Context(), connection, all, &answer); err != nil {
 					t.Fatal(err)
 				}
 				var swept sweptLock
-				if err = json.Unmarshal(answer.values[0], &swept); err != nil || swept.Outcome != each.outcome {
+				if err := json.Unmarshal(answer.records[0], &swept); err != nil || swept.Outcome != each.outcome {
 					t.Fatalf("got %+v and the error %v, want %s", swept, err, each.outcome)
 				}
 			}
