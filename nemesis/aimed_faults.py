@@ -105,7 +105,8 @@ class _Aimed(InstantFault):
             raise NotApplicable("the clients do not run in processes of their own")
         keys = [*situation.keys[plan["key"] :], *situation.keys[: plan["key"]]]
         aims = cast("Aims", situation.faults)
-        async for key, place in _places(aims, keys[:: max(1, len(keys) // SAMPLED_KEYS)]):
+        wants_spare = plan["change"] == "snapshot" and situation.topology.has_spare_store
+        async for key, place in _places(aims, keys[:: max(1, len(keys) // SAMPLED_KEYS)], wants_spare=wants_spare):
             change, next_leader = _choose_change(plan["change"], place, plan["id"])
             at = b"%s~%d" % (key, plan["id"]) if change == "split" else key  # where no split has been
             order = partial(_order_change, change, at, next_leader, situation.faults)
@@ -121,11 +122,12 @@ class _Aimed(InstantFault):
         raise NotApplicable("no region had a leader, a follower and a request to hold")
 
 
-async def _places(aims: Aims, keys: Sequence[bytes]) -> AsyncIterator[tuple[bytes, Place]]:
+async def _places(aims: Aims, keys: Sequence[bytes], *, wants_spare: bool) -> AsyncIterator[tuple[bytes, Place]]:
     """Yield the regions of these keys that have a leader and a follower, again and again for ``SEARCH_S``.
 
     Clients recover from a fault some seconds before the followers have caught up, and PD has heard of it. For the
-    first ``SETTLE_S``, skip the regions that PD is changing.
+    first ``SETTLE_S``, skip the regions that PD is changing, and with ``wants_spare`` those that no further store can
+    take. PD gives no replica to a store that is busy, as after a restart.
     """
     clock = asyncio.get_running_loop()
     deadline = clock.time() + SEARCH_S
@@ -134,7 +136,10 @@ async def _places(aims: Aims, keys: Sequence[bytes]) -> AsyncIterator[tuple[byte
         tried = set[int]()
         for key in keys:
             place = await aims.place_of(key)
-            if place is None or (place.is_moving and clock.time() < settled_only_until):
+            if place is None:
+                continue
+            is_second_choice = place.is_moving or (wants_spare and not place.spare)
+            if is_second_choice and clock.time() < settled_only_until:
                 continue
             if place.followers and place.region not in tried and clock.time() < deadline:
                 tried.add(place.region)

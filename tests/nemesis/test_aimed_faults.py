@@ -128,6 +128,12 @@ def test_it_aims_again_if_pd_moves_the_region_before_the_order(before):
     assert stage.orders == [("kv4", [(("kv1", "kv3", "kv4"), "kv2")], set())]
 
 
+@pytest.mark.parametrize(("settle_s", "change"), [(60, "snapshot"), (0, "transfer")])
+def test_a_snapshot_waits_a_while_for_a_store_that_can_take_it(monkeypatch, settle_s, change):
+    monkeypatch.setattr(aimed_faults, "SETTLE_S", settle_s)
+    assert Moved({"spare": []}, {}).perform("open-locks", "snapshot")[1].measured["change"] == change
+
+
 def test_it_takes_a_moving_region_if_none_settles(monkeypatch):
     monkeypatch.setattr(aimed_faults, "SETTLE_S", 0.05)
     assert Moved(MOVING).perform("deaf-leader", "transfer")[1].verified
