@@ -90,7 +90,7 @@ def tiny_rust(folder: Path, monkeypatch):
         "src/main.rs": 'fn main() { eprint!("{}", tikv_client::ANSWER) }',
     }
     monkeypatch.setattr(build, "SOURCES", write_files(folder / "driver", driver))
-    library = {"Cargo.toml": manifest.format("surrealdb-tikv-client"), "src/lib.rs": "pub const ANSWER: u8 = 41;"}
+    library = {"Cargo.toml": manifest.format("my-tikv-client"), "src/lib.rs": "pub const ANSWER: u8 = 41;"}
     fork = write_files(folder / "my fork", library)
     return build, fork, fork / "src/lib.rs"
 

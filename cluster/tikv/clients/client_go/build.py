@@ -27,7 +27,6 @@ from quorumquake.harness.system.go_program import (
 )
 from quorumquake.harness.system.install_hint import install_hint
 
-_PD_CLIENT: Final = "github.com/tikv/pd/client"
 _OFFLINE: Final = re.compile(r"dial tcp|lookup |proxyconnect|GOPROXY|disabled by|i/o timeout|40\d |50\d |TLS handshake")
 
 
@@ -90,10 +89,12 @@ def _edit_module(go: str, checkout: Checkout, folder: Path, *arguments: str) -> 
 
 
 def _module_edits(checkout: Checkout, module: dict[str, Any]) -> list[str]:
-    """Return the edits of our ``go.mod`` that select the checkout, its own client of PD, and what it replaces."""
+    """Return the edits of our ``go.mod`` that select the checkout, with its own versions of all that it needs.
+
+    Go would take our newer ones, but an older client-go does not compile with a newer gRPC or client of PD.
+    """
     edits = [f"-replace={GO_MODULE}={checkout.folder}"]
-    required = module.get("Require") or ()
-    edits += [f"-require={_PD_CLIENT}@{each['Version']}" for each in required if each["Path"] == _PD_CLIENT]
+    edits += [f"-require={each['Path']}@{each['Version']}" for each in module.get("Require") or ()]
     for each in module.get("Replace") or ():
         new = each["New"]
         target = f"{new['Path']}@{new['Version']}" if "Version" in new else checkout.folder / new["Path"]

@@ -32,6 +32,13 @@ from quorumquake.harness.system.go_program import cache_folder, version_numbers
 
 SOURCES: Final = Path(__file__).parent / "program"
 _LIBRARY: Final = "client-rust"
+# SurrealDB's fork leaves this choice to the application, and panics at its first TLS connection without one.
+_CRYPTOGRAPHY: Final = """
+[dependencies.rustls]
+version = "0.23"
+default-features = false
+features = ["ring"]
+"""
 
 
 def build_program(say: Say = lambda _: None) -> Path:
@@ -60,10 +67,8 @@ def build_against(checkout: Checkout, say: Say = lambda _: None) -> Path:
         EnvironmentFailure: a tool is missing, or the compiler reports an error.
     """
     cargo = find_cargo()
-    package, path = (json.dumps(text, ensure_ascii=False) for text in (checkout.package, str(checkout.folder)))
     sources = _read_sources()
-    pin = f'version = "={client_version()}"'
-    sources["Cargo.toml"] = sources["Cargo.toml"].replace(pin, f"package = {package}, path = {path}")
+    sources["Cargo.toml"] = _depend_on(checkout, sources["Cargo.toml"])
     with build_lock(cache_folder(_LIBRARY) / "lock", _LIBRARY, say):
         say(f"building the driver against {checkout.describe()}")
         workspace = workspace_of(checkout)
@@ -121,6 +126,13 @@ def _cargo_version(cargo: str) -> str:
 
 def _manifest() -> dict[str, Any]:
     return tomllib.loads((SOURCES / "Cargo.toml").read_text(encoding="utf-8"))
+
+
+def _depend_on(checkout: Checkout, manifest: str) -> str:
+    """Return the driver's manifest with the checkout in place of the pinned crate."""
+    package, path = (json.dumps(text, ensure_ascii=False) for text in (checkout.package, str(checkout.folder)))
+    manifest = manifest.replace(f'version = "={client_version()}"', f"package = {package}, path = {path}")
+    return manifest + (_CRYPTOGRAPHY if checkout.package == "surrealdb-tikv-client" else "")
 
 
 def _read_sources() -> dict[str, str]:
