@@ -11,6 +11,7 @@ from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.versions import check_tags
 from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.config.options import DockerOptions
 
 ASSUMED: Final = (
@@ -25,7 +26,7 @@ class AssumedDockerCluster(DockerCluster):
     The arguments are those of ``DockerCluster.new``.
     """
 
-    def __init__(self, options: DockerOptions, client: str, later_releases: Sequence[str]) -> None:
+    def __init__(self, options: DockerOptions, client: Library, later_releases: Sequence[str]) -> None:
         for tag in later_releases:
             check_tags(options.version, tag)
         no_engine: Any = None

@@ -63,6 +63,7 @@ from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup, refusal_i
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import check_tags, read_versions
 from quorumquake.cluster.tikv.zones import ZonedCluster
+from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
@@ -82,7 +83,7 @@ class DockerCluster(TikvCluster):
         engine: the Docker engine.
         layout: the layout of the cluster. The attribute also has the stores that join later.
         origin: whether ``start`` creates the cluster, and for how long, or it exists already.
-        client: the name of the client library that will use it.
+        client: the client library that will use it.
         next_release: the tag of the images to which its nodes can be upgraded; empty: they cannot.
         shares_machine: whether its servers are processes of this machine; also an attribute. If not, faults that need
             their processes, sockets or files have the capability ``locality.NEEDS_THIS_MACHINE``.
@@ -102,7 +103,7 @@ class DockerCluster(TikvCluster):
         engine: Engine,
         layout: ClusterLayout,
         origin: Origin,
-        client: str = library.DEFAULT,
+        client: Library = library.DEFAULT,
         next_release: str = "",
         *,
         shares_machine: bool = True,
@@ -193,7 +194,7 @@ class DockerCluster(TikvCluster):
 
     @staticmethod
     def new(
-        options: DockerOptions, name: str = "", client: str = library.DEFAULT, later_releases: Sequence[str] = ()
+        options: DockerOptions, name: str = "", client: Library = library.DEFAULT, later_releases: Sequence[str] = ()
     ) -> DockerCluster:
         """A cluster that ``start`` creates: with a name it stays, without one it exists for one run.
 
@@ -209,7 +210,7 @@ class DockerCluster(TikvCluster):
         return DockerCluster.on(Engine(), layout, "to stay" if name else "for a run", client, *later_releases)
 
     @staticmethod
-    def existing(name: str, client: str = library.DEFAULT) -> DockerCluster:
+    def existing(name: str, client: Library = library.DEFAULT) -> DockerCluster:
         """Find the kept cluster with this name in the Docker engine.
 
         Raises:
@@ -284,7 +285,8 @@ class DockerCluster(TikvCluster):
         if self.disks and (reason := self._why_no_disks()):
             raise EnvironmentFailure(f"cannot use a cluster with --disks: {reason}")
         if self._remote and self._client != library.CLIENT_GO and self._origin != "to stay":
-            raise UsageError(f"{self._client} cannot reach a remote Docker engine: use --client {library.CLIENT_GO}")
+            name = self._client if isinstance(self._client, str) else self._client.title
+            raise UsageError(f"{name} cannot reach a remote Docker engine: use --client {library.CLIENT_GO}")
         self.lock()
         if self._origin == "existing":
             await self.find_networks()

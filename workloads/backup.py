@@ -35,6 +35,7 @@ class Backup(Transfers):
 
     name = "backup"
     claim = "strict-serializable"
+    driver_needs = ("scan",)
     needs = (TIMESTAMPS,)
     MISTAKES: ClassVar[Mapping[str, str]] = {
         "page-by-page": "The application reads each page of a backup at a timestamp of its own."

@@ -32,7 +32,7 @@ from quorumquake.workloads.parts.bank_client import BankClient, open_accounts
 from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec, initial_record
 from quorumquake.workloads.parts.base import read_share
 from quorumquake.workloads.parts.epochs import InEpochs
-from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, HotAccount
+from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, HOT_NEEDS, HotAccount
 from quorumquake.workloads.parts.modes import PLAIN
 from quorumquake.workloads.parts.readback import ReadbackGenerator
 
@@ -76,7 +76,8 @@ class Bank(InEpochs):
         temporary = range(permanent, permanent + TEMPORARY)
         self._layout = AccountKeys(run_id, temporary.stop)
         self._codec = RecordCodec(run_id)
-        self._vias = VIAS_BY_SCANS[self.options.get("scans", "forward")]
+        scans = self.options.get("scans", "forward")
+        self._vias = VIAS_BY_SCANS[scans]
         self._temporary = TemporaryAccounts(temporary)
         longest_run = self.options.get("lock_runs", 0)
         if longest_run and permanent < FEWEST_ACCOUNTS:
@@ -85,6 +86,11 @@ class Bank(InEpochs):
             )
         self._ordinary = permanent - 1 if longest_run else permanent  # the accounts that any transfer may use
         self._hot = HotAccount(self._ordinary, longest_run) if longest_run else None
+        self.driver_needs = ("scan-reverse",) if scans == "reverse" else ()
+        self.driver_needs += HOT_NEEDS if longest_run else ()
+        self.driver_wishes = (
+            ("snapshot", "scan", "scan-reverse", *HOT_NEEDS) if scans == "both" else ("snapshot", "scan")
+        )
 
     def keys(self) -> Sequence[bytes]:
         """Return the keys of the accounts."""

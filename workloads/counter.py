@@ -13,6 +13,7 @@ class Counter(TxnWorkload):
 
     name = "counter"
     claim = "linearizable"
+    driver_needs = ("scan",)
     kind = COUNTER
     OPTIONS = (KEYS, read_share())
 

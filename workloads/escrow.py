@@ -44,6 +44,7 @@ class Escrow(TxnWorkload):
 
     name = "escrow"
     claim = "strict-serializable"
+    driver_needs = ("scan",)
     MISTAKES: ClassVar[Mapping[str, str]] = {
         "confirm-blindly": "The coordinator confirms its payment without checking that it is still frozen."
     }

@@ -31,6 +31,7 @@ class Idempotent(TxnWorkload):
 
     name = "idempotent"
     claim = "strict-serializable"
+    driver_needs = ("scan",)
     MISTAKES: ClassVar[Mapping[str, str]] = {
         "check-then-pay": "The application looks for an earlier payment in one transaction and pays in the next.",
         "trust-the-lock": "The same, under a lock that can expire in between.",

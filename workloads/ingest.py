@@ -35,6 +35,7 @@ class Ingest(TxnWorkload):
 
     name = "ingest"
     claim = "linearizable"
+    driver_needs = ("scan",)
     MISTAKES: ClassVar[Mapping[str, str]] = {
         "new-keys": "The application gives rows new keys when it writes them again after an unknown outcome."
     }

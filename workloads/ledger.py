@@ -27,6 +27,7 @@ class Ledger(TxnWorkload):
 
     name = "ledger"
     claim = "strict-serializable"
+    driver_needs = ("scan",)
     MISTAKES: ClassVar[Mapping[str, str]] = {
         "log-after-commit": "The application writes the log in a second transaction, after the balances."
     }

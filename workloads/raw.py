@@ -9,7 +9,7 @@ from quorumquake.checkers.register.raw import FOUND, READS, RawRegisters
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError, Undetermined
-from quorumquake.cluster.api.raw import RAW_KEYS, RawPair, is_raw
+from quorumquake.cluster.api.raw import RAW_CALLS, RAW_KEYS, RawPair, is_raw
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.op import ATTEMPTS, OK, Op
 from quorumquake.harness.core.rng import Stream, by_weight
@@ -25,7 +25,7 @@ _WRITES: Final = by_weight({"cas": 5, "put": 3, "batch-put": 2, "delete": 1, "ba
 
 
 class Raw(TxnWorkload):
-    """Get, put, delete, scan and compare-and-swap keys by RawKV, also in batches (needs a real TiKV and client-go).
+    """Get, put, delete, scan and compare-and-swap keys by RawKV, also in batches (needs a real TiKV).
 
     The value of an operation is a list of keys with their values.
     """
@@ -34,6 +34,8 @@ class Raw(TxnWorkload):
     claim = "linearizable"
     has_transactions = False
     needs = (RAW_KEYS,)
+    driver_needs = ("raw-get", "raw-put")
+    driver_wishes = tuple(f"raw-{call}" for call in RAW_CALLS)
     OPTIONS = (KEYS, read_share(50))
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
@@ -48,18 +50,24 @@ class Raw(TxnWorkload):
 
     def next_read(self, draw: Stream) -> tuple[str, Any]:
         """Draw a get of one key, a batch get of random keys, or a scan of neighbouring keys."""
-        f = draw.choice(_READS)
+        f = self._draw_call(draw, _READS)
         if f == "scan":
             return f, [[key, None] for key in self._keys[draw.below(len(self._keys)) :][:BATCH]]
         return f, [[key, None] for key in _some(draw, f, self._keys)]
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
         """Draw a put of unique values, a delete, or a compare-and-swap that expects the latest known value."""
-        f = draw.choice(_WRITES)
+        f = self._draw_call(draw, _WRITES)
         if f.endswith("delete"):
             return f, [[key, None] for key in _some(draw, f, self._deleted)]
         pairs = [(key, next(self.unique)) for key in _some(draw, f, self._keys)]
         return f, [[key, [self._latest.get(key), new] if f == "cas" else new] for key, new in pairs]
+
+    def _draw_call(self, draw: Stream, calls: Sequence[str]) -> str:
+        return draw.choice([f for f in calls if self._has(f)])
+
+    def _has(self, call: str) -> bool:
+        return f"raw-{call}" not in self.driver_lacks
 
     def observe(self, op: Op) -> None:
         """Remember the values that a successful operation read or wrote, for later compare-and-swaps."""
@@ -69,7 +77,8 @@ class Raw(TxnWorkload):
     def final_operations(self) -> list[tuple[str, Any]]:
         """Return the final reads of every key: by get, by batch get and by scan."""
         everything = [[key, None] for key in self._keys]
-        return [*(("get", [pair]) for pair in everything), ("batch-get", everything), ("scan", everything)]
+        reads = [*(("get", [pair]) for pair in everything), ("batch-get", everything), ("scan", everything)]
+        return [(f, value) for f, value in reads if self._has(f)]
 
     def checkers(self) -> Sequence[Checker]:
         """Return the checkers of TiKV. The feature ``ClientLibrary`` adds the checkers of the library."""

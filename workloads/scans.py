@@ -8,7 +8,7 @@ from typing import Any, Final, cast
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.store.scans import INITIAL, LEFT_OUT, TOGGLE, find_wrong_scans, measure_scans
 from quorumquake.cluster.api import Snapshot, Txn
-from quorumquake.cluster.api.store import ScansReverse, scans_reverse
+from quorumquake.cluster.api.store import ScansReverse, driver_lacks, scans_reverse
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import READ, STALE_READ
 from quorumquake.harness.core.rng import Stream
@@ -55,6 +55,8 @@ class Scans(TxnWorkload):
 
     name = "scans"
     claim = "strict-serializable"
+    driver_needs = ("scan", "insert")
+    driver_wishes = ("scan-reverse",)
     OPTIONS = (WorkloadOption("keys", 64, "how many keys there are", minimum=TARGETS), read_share(50))
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
@@ -97,7 +99,7 @@ class Scans(TxnWorkload):
         No client scans stale replicas, so a stale read also fetches the range by a batch get, into ``value["got"]``.
         """
         bytes_of = self._keyspace.bytes_of
-        if value["reverse"] and not scans_reverse(reader):
+        if value["reverse"] and (not scans_reverse(reader) or driver_lacks(client.store, "scan-reverse")):
             value |= {"reverse": False, LEFT_OUT: "reverse"}
         scan = cast("ScansReverse", reader).scan_reverse if value["reverse"] else reader.scan
         pairs = await scan(bytes_of(value["start"]), bytes_of(value["end"]), value["limit"])

@@ -13,6 +13,7 @@ class Set(TxnWorkload):
 
     name = "set"
     claim = "linearizable"
+    driver_needs = ("scan",)
     kind = SET
     OPTIONS = (read_share(5),)  # each read returns the whole set
 

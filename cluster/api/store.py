@@ -231,6 +231,12 @@ def scans_reverse(reader: Txn | Snapshot) -> bool:
     return hasattr(reader, "scan_reverse")
 
 
+def driver_lacks(store: Store, ability: str) -> bool:
+    """Return whether the store uses a driver that lacks an ability, although its transactions have the method."""
+    library = getattr(store, "library_facts", None)
+    return library is not None and library.lacks(ability)
+
+
 @runtime_checkable
 class Compacts(Protocol):
     """A store that can count old versions and make its servers compact their files, which removes those versions."""

@@ -197,7 +197,7 @@ async def probe(store: Store, addresses: Sequence[str]) -> None:
     deadline = asyncio.get_running_loop().time() + RETRY_S
     while True:
         try:
-            return await _read_one_key(store)
+            return await read_one_key(store)
         except StoreError as error:
             for sign, sentence in (_WRONG_RAW_API if raw else _WRONG_API).items():
                 if sign in str(error):
@@ -211,7 +211,8 @@ async def probe(store: Store, addresses: Sequence[str]) -> None:
         await asyncio.sleep(0.5)
 
 
-async def _read_one_key(store: Store) -> None:
+async def read_one_key(store: Store) -> None:
+    """Read a key that no run writes. Raises StoreError."""
     if is_raw(store):
         await store.raw("get", [(KEY, None)])
         return

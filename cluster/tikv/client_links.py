@@ -20,21 +20,38 @@ from quorumquake.cluster.api import (
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
+from quorumquake.harness.config.library_facts import Library, LibraryFacts
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 TRAFFIC_S: Final = 2.0  # for a client to send something to the nodes
 RELEASE_S: Final = 10.0  # for a busy harness to pass on what it has held
 POLL_S: Final = 0.02
+_NO_RELAY: Final = Capability(False, "with this client library it needs the relay of --cluster docker")
 
 
-def cut_capability(client: str, proxy: Proxy | None) -> Capability:
+def cut_capability(client: Library, proxy: Proxy | None) -> Capability:
     """Return whether the connections of this library can be cut, and which options the run lacks for that."""
     lacking = []
-    if client != CLIENT_GO:
+    if isinstance(client, LibraryFacts):
+        if not client.has_relay:
+            return _NO_RELAY
+    elif client != CLIENT_GO:
         lacking.append(f"--client {CLIENT_GO}")
     if proxy is None:
         lacking.append("--nemesis connection-cut")
     return Capability(False, f"it needs {' and '.join(lacking)}") if lacking else Capability(available=True)
+
+
+def driver_capabilities(client: Library) -> dict[str, Capability]:
+    """Return which faults of requests and commits a driver can get; empty for tikv-client and the pinned client-go."""
+    if not isinstance(client, LibraryFacts):
+        return {}
+    if client.has_own_faults:
+        return dict.fromkeys((DISTURB_REQUESTS, HURRY_COMMITS), Capability(available=True))
+    return {
+        DISTURB_REQUESTS: Capability(available=True) if client.has_relay else _NO_RELAY,
+        HURRY_COMMITS: Capability(False, f"it needs {CLIENT_GO}"),
+    }
 
 
 class ClientLinks:
@@ -50,13 +67,17 @@ class ClientLinks:
         self.routes: list[str] = []
         self._cut_off: set[tuple[str, ...]] = set()
 
-    def capabilities(self, client: str) -> dict[str, Capability]:
+    def capabilities(self, client: Library) -> dict[str, Capability]:
         """Return which faults of the clients are possible with this library."""
         cuts = cut_capability(client, self.proxy)
-        others = (
-            (HURRY_COMMITS, DISTURB_REQUESTS, *([CUT_OFF_CLIENTS] if self.proxy else [])) if client == CLIENT_GO else ()
-        )
-        return {CUT_CONNECTIONS: cuts, **dict.fromkeys(others, Capability(available=True))}
+        others = [HURRY_COMMITS, DISTURB_REQUESTS] if client == CLIENT_GO else []
+        if cuts.available:
+            others.append(CUT_OFF_CLIENTS)
+        return {
+            CUT_CONNECTIONS: cuts,
+            **dict.fromkeys(others, Capability(available=True)),
+            **driver_capabilities(client),
+        }
 
     async def open(self, hosts: Iterable[Host]) -> None:
         """Open a proxy route to each node and add it to ``routes``; do nothing without a proxy.

@@ -22,6 +22,7 @@ from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
 from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.cluster.tikv.readiness import TikvProfile, split_at, spread_leaders, wait_for_leader, wait_until_ready
+from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.core.time import MILLISECOND
 
 TSO_S: Final = 3.0  # for the TSO to follow the clock of PD's leader; 0.1 s is enough on an idle machine
@@ -41,7 +42,7 @@ class TikvCluster(HostCluster):
     def __init__(
         self,
         hosts: Sequence[Host],
-        client: str = library.DEFAULT,
+        client: Library = library.DEFAULT,
         events: Events | None = None,
         try_commands: TryCommands | None = None,
         access: Access = PLAIN,

@@ -31,10 +31,11 @@ from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_access
-from quorumquake.cluster.tikv.client_links import cut_capability
+from quorumquake.cluster.tikv.client_links import cut_capability, driver_capabilities
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, parse_pd_url
+from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.core.time import RealClock
 from quorumquake.harness.system.aio import run_in_real_time
 
@@ -50,7 +51,7 @@ class ExternalCluster:
 
     Args:
         url: the address; empty if it is unknown, and only a service above it is used.
-        client: the name of the client library.
+        client: the client library.
         proxy: stands between the clients and the servers; None if no fault needs it.
         access: the certificates and the keyspace.
 
@@ -63,7 +64,7 @@ class ExternalCluster:
     nodes: tuple[Node, ...] = ()
 
     def __init__(
-        self, url: str, client: str = library.DEFAULT, proxy: Proxy | None = None, access: Access = PLAIN
+        self, url: str, client: Library = library.DEFAULT, proxy: Proxy | None = None, access: Access = PLAIN
     ) -> None:
         self.access = access
         self.proxy = proxy
@@ -92,6 +93,7 @@ class ExternalCluster:
             possible[HURRY_COMMITS] = possible[DISTURB_REQUESTS] = Capability(available=True)
             unsupported[CUT_OFF_CLIENTS] = Capability(available=False, reason="it needs --cluster docker")
         cuts = cut_capability(self._client, self.proxy)
+        unsupported |= driver_capabilities(self._client)
         return unsupported | possible | {name: of_library[name] for name in _OF_LIBRARY} | {CUT_CONNECTIONS: cuts}
 
     def facilities(self) -> Facilities:
@@ -135,7 +137,8 @@ class ExternalCluster:
         """Return a new client. It connects at its first use."""
         del client
         if self._open_store is None:
-            self._open_store = library.store_opener(self._client, self.pd_addresses, access=self.access)
+            name = self._client if isinstance(self._client, str) else library.CLIENT_GO  # only workers run a driver
+            self._open_store = library.store_opener(name, self.pd_addresses, access=self.access)
         store = self._open_store()
         self._stores.append(store)
         return store

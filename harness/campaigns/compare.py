@@ -12,7 +12,7 @@ from quorumquake.checkers.run.upgrade_steps import UpgradeStep
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
-from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import ACCESS, CLIENT, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import listed
@@ -166,9 +166,13 @@ def _other_options(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> list[str]:
     Skip options that are expected to differ, such as the version, the images, the seed and the faults.
     """
     notes: list[str] = []
+    of_a, of_b = (sorted({spec.library.title if spec.library else spec.client for spec in side}) for side in (a, b))
+    has_drivers = any(spec.library for spec in (*a, *b))
+    if has_drivers and of_a != of_b:
+        notes.append(f"The runs differ in their client library: A has {listed(of_a)}, and B has {listed(of_b)}.")
     for table, of in ((RUN, lambda spec: spec), (SERVERS, lambda spec: spec.docker)):
         for name, option in table.items():
-            if name in FREE | TESTS:
+            if name in FREE | TESTS or (has_drivers and name in CLIENT):
                 continue
             values = [
                 listed(sorted({" ".join(option.words(getattr(of(spec), option.field, None))) for spec in side}))

@@ -16,9 +16,9 @@ import msgspec
 from quorumquake.checkers.run.reads import READ_MEASURES
 from quorumquake.harness.campaigns.batch import announce_features, announce_notes, publish, run_all
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.config.given_options import read_options
+from quorumquake.harness.config.given_options import read_options, with_typed
 from quorumquake.harness.config.option_types import DURATION, SEEDS
-from quorumquake.harness.config.options import ACCESS, KNOWN, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import ACCESS, CLIENT, KNOWN, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.reach import ROWS, Reach, total_reach
@@ -211,7 +211,8 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
     common = read_options(gate.options, RUN | SERVERS)
     if gate.known:
         common |= read_options({"known": gate.known}, KNOWN)
-    common |= {name: typed[name] for name in ("out", "known", "hosts", "trace-url", "deep", *ACCESS) if name in typed}
+    of_runs = ("out", "known", "hosts", "trace-url", "deep", *ACCESS, *CLIENT)
+    common = with_typed(common, {name: typed[name] for name in of_runs if name in typed})
     clusters = [{"version": version} for version in gate.versions] or [{}]
     if gate.upgrade:
         clusters.append({"version": gate.versions[0], "upgrade-to": gate.versions[-1]})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import secrets
 from collections import Counter
@@ -15,6 +16,7 @@ from quorumquake.harness.campaigns.batch import announce_features, announce_note
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.promises import DEEP_GUARANTEES, GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.config.given_options import cluster_in
+from quorumquake.harness.config.library_facts import BeyondDriver
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name, worst_code
 from quorumquake.harness.core.rng import Streams
@@ -150,7 +152,8 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
         own = {"max_recovery": round(max_recovery_s)} if workload == "recovery" and max_recovery_s else options
         seed = Streams(common["seed"])(guarantee.name, number).below(2**32)  # other faults for each run
         spec = spec_of(workload, {**given, **servers, **faults, "seed": seed, "workload-opt": own}, {})
-        features_of(spec).refuse(make_workload(workload, spec.workload_options, "check"))
+        with contextlib.suppress(BeyondDriver):  # the promise is then not applicable
+            features_of(spec).refuse(make_workload(workload, spec.workload_options, "check"))
         names = tuple(
             name
             for name in spec.nemesis

@@ -27,8 +27,8 @@ from quorumquake.harness.cli.history_commands import (
 )
 from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output
 from quorumquake.harness.config.command_options import HistoryOptions
-from quorumquake.harness.config.given_options import read_file
-from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
+from quorumquake.harness.config.given_options import read_file, with_typed
+from quorumquake.harness.config.options import CERTIFICATES, CLIENT, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import code_of
@@ -289,13 +289,16 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
     """Return the spec of a stored run, changed by the options that the user gave to ``replay``.
 
     Raises:
-        UsageError: the cluster of the run takes no certificates, or a file is wrong.
+        UsageError: an option has no effect on the cluster of the run, or a file is wrong.
     """
     spec = read_spec(folder)
-    certificates = [name for name in CERTIFICATES if name in typed]
-    if certificates and not RUN["cacert"].applies(spec.cluster_choice):
-        raise UsageError(f"--{certificates[0]} is for a run with {RUN['cacert'].needs}")
+    for name, option in (CERTIFICATES | CLIENT).items():
+        if name in typed and not option.applies(spec.cluster_choice):
+            raise UsageError(f"--{name} is for a run with {option.needs}")
     changes = {RUN[name].field: typed[name] for name in (*TRACES, *CERTIFICATES, *HOSTS, *KUBERNETES) if name in typed}
+    if not CLIENT.keys().isdisjoint(typed):
+        chosen = with_typed({}, typed)
+        changes.update({option.field: chosen.get(name, "") for name, option in CLIENT.items()}, client_reason="")
     changes["out"] = typed.get("out", str(folder.path.parent.parent))
     if file := typed.get("known"):
         changes.update(known=file, accepted=read_known(Path(file)))

@@ -30,6 +30,7 @@ from quorumquake.harness.config.option_types import DATABASE, SEEDS, choice, tex
 from quorumquake.harness.config.options import (
     ACCESS,
     CERTIFICATES,
+    CLIENT,
     HOSTS,
     KNOWN,
     KUBERNETES,
@@ -186,7 +187,7 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
 
 @cli.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@takes({"deep": RUN["deep"]}, ACCESS, HOSTS, KNOWN, OUT, TRACES, OUTPUT)
+@takes({"deep": RUN["deep"]}, CLIENT, ACCESS, HOSTS, KNOWN, OUT, TRACES, OUTPUT)
 @_JUNIT
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Run everything that a release must pass.
@@ -228,7 +229,7 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
 @takes(
     {
         name: RUN[name]
-        for name in ("cluster", "client", "time-limit", "seed", "bug", "known", "out", "upgrade-to", "deep")
+        for name in ("cluster", *CLIENT, "time-limit", "seed", "bug", "known", "out", "upgrade-to", "deep")
     },
     ACCESS,
     HOSTS,
@@ -300,6 +301,7 @@ def report(**options: Any) -> ExitCode:
 @takes(
     {"known": RUN["known"].with_default("those of the run"), "out": RUN["out"].with_default("that of the run")},
     {name: option.with_default("that of the run") for name, option in CERTIFICATES.items()},
+    CLIENT | {"client": RUN["client"].with_default("that of the run")},
     HOSTS,
     KUBERNETES,
     _TRACES_OF_RUN,

@@ -25,7 +25,7 @@ from quorumquake.harness.config.option_types import (
     text,
     whole_number,
 )
-from quorumquake.harness.config.options import RUN, SERVERS, Output
+from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, Output
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -121,7 +121,9 @@ GUARANTEES: Final = options_of(GuaranteeOptions)
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
 # The options of a run that `explore` takes only in Docker, and all that a user can fix for the rounds there.
-ONLY_IN_ROUNDS: Final = {name: RUN[name] for name in ("rate", "value-size", "client-anomalies", "known")} | SERVERS
+ONLY_IN_ROUNDS: Final = {
+    name: RUN[name] for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known")
+} | SERVERS
 FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
     name: RUN[name]
     for name in ("nemesis", "locks", "commit", "read-from", "staleness", "change-feed", "concurrency", "workload-opt")

@@ -13,7 +13,16 @@ from typing import Any, Final
 from quorumquake.harness.config.cluster_choice import NO_CLUSTER, ClusterChoice, parse_cluster
 from quorumquake.harness.config.option_table import Option
 from quorumquake.harness.config.option_types import OptionType, choice, text, whole_number
-from quorumquake.harness.config.options import IN_FILE, REPLACED_WORKLOAD_OPTIONS, RUN, SERVERS, DockerOptions
+from quorumquake.harness.config.options import (
+    CLIENT,
+    IN_FILE,
+    REPLACED_WORKLOAD_OPTIONS,
+    RUN,
+    RUNNING_CODE,
+    SERVERS,
+    DockerOptions,
+    without_programs,
+)
 from quorumquake.harness.config.toml_file import read_text, read_toml
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import WorkloadOption
@@ -83,13 +92,26 @@ def use_replacements(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
     return result
 
 
+def with_typed(file: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options of a file, overridden by those that the user has typed.
+
+    A file may be somebody else's, so it can name no program. A typed choice of the library replaces its whole choice.
+    """
+    for name in RUNNING_CODE:
+        if typed.get(name) == "":  # such as a variable that is not set; the run would test another library
+            raise UsageError(f"--{name} is empty")
+    if not CLIENT.keys().isdisjoint(typed):
+        file = {name: value for name, value in file.items() if name not in CLIENT}
+    return {**without_programs(file), **typed}
+
+
 def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of ``RunOptions``. Typed options override the file, and the file overrides the defaults.
 
     Raises:
         UsageError: an option has no effect on the cluster.
     """
-    chosen = {**file, **typed}
+    chosen = with_typed(file, typed)
     chosen["workload-opt"] = {**file.get("workload-opt", {}), **typed.get("workload-opt", {})}
     if chosen.get("target", "").startswith("http") and "cluster" not in chosen:
         chosen["cluster"] = NO_CLUSTER

@@ -100,8 +100,8 @@ class RunOptions:
     """What the user can ask of a run: the workload and the options. A scenario adds its faults and operations.
 
     Attributes:
-        library: what the driver says of itself; None for tikv-client and the pinned client-go. With ``driver``,
-            ``client`` is empty.
+        library: what the driver says of itself; None for tikv-client and the pinned client-go. ``client`` is
+            empty if ``driver`` or ``client_source`` alone chooses the library.
         faults: the faults to inject; None: they are drawn from the seed. Parameters that are missing in their plans
             get defaults.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
@@ -453,7 +453,7 @@ HOSTS: Final = {"hosts": RUN["hosts"]}
 UNNAMED_HOSTS: Final = "FILE"  # ``hosts`` of a stored run: only the user may name the file
 CLIENT: Final = {name: RUN[name] for name in ("client", "client-source", "driver")}  # together they choose the library
 # The options that start a program or a build, each with the placeholder that it has if it comes from a file.
-PROGRAMS: Final = {name: RUN[name].type.metavar for name in ("client-source", "driver")}
+RUNNING_CODE: Final = {name: RUN[name].type.metavar for name in ("client-source", "driver")}
 KUBERNETES: Final = {name: RUN[name] for name in ("context", "image")}
 KNOWN: Final = {"known": RUN["known"]}
 CERTIFICATES: Final = {name: RUN[name] for name in ("cacert", "cert", "key")}
@@ -464,5 +464,5 @@ REPLACED_WORKLOAD_OPTIONS: Final = {"bank": {"mode": "locks"}}
 
 
 def without_programs(from_file: Mapping[str, Any]) -> dict[str, Any]:
-    """Replace the values of ``PROGRAMS`` among options or fields by their placeholders, with which no run starts."""
-    return {name: value and PROGRAMS.get(name.replace("_", "-"), value) for name, value in from_file.items()}
+    """Replace the values of ``RUNNING_CODE`` among options or fields by placeholders, with which no run starts."""
+    return {name: value and RUNNING_CODE.get(name.replace("_", "-"), value) for name, value in from_file.items()}

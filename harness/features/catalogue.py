@@ -9,6 +9,7 @@ from quorumquake.harness.features.database import Database
 from quorumquake.harness.features.deep.cold_keys import ColdKeys
 from quorumquake.harness.features.deep.feature import Deep
 from quorumquake.harness.features.deep.padding import LongValues, LostValues
+from quorumquake.harness.features.driver_limits import DriverLimits
 from quorumquake.harness.features.epochs.feature import Epochs
 from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.features.extension import Extension
@@ -42,6 +43,7 @@ FEATURES: list[type[Feature]] = [
     Pruning,
     Database,
     ClientLibrary,
+    DriverLimits,
     StoreLimits,
     LongValues,
     LostValues,

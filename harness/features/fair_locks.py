@@ -21,7 +21,8 @@ class FairLocks(Feature):
         return spec.locks == FAIR
 
     def refuse(self, workload: Workload) -> None:
-        require_client_go(self.spec, f"--locks {FAIR}")
+        if self.spec.library is None:  # a driver says itself whether it can
+            require_client_go(self.spec, f"--locks {FAIR}")
 
     def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
         return cast("Store", FairStore(store))

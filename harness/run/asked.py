@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -15,6 +16,7 @@ from quorumquake.harness.config.option_types import AUTO
 from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.run.chosen_driver import driver_of
 from quorumquake.harness.run.clusters import faults_on_hosts
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL
@@ -74,8 +76,10 @@ def read_asked_run(workload: str, typed: Mapping[str, Any], file: Mapping[str, A
     }
     if cluster.in_kubernetes and "cluster" in typed and not fields["image"]:
         resolved["image"] = f"quorumquake:{own_version().partition('+')[0]}"
+    options = RunOptions(workload=workload, **fields | resolved)
+    driver = driver_of(options, may_remember=True)  # a gate makes many specs; ``plan_run`` asks again
     return AskedRun(
-        RunOptions(workload=workload, **fields | resolved),
+        dataclasses.replace(options, library=driver.facts) if driver else options,
         given=frozenset((*typed, *file)),
         given_to_workload=frozenset(fields["workload_options"]),
         has_auto_rate=has_auto_rate,
@@ -103,6 +107,8 @@ def _client_library(fields: Mapping[str, Any], cluster: ClusterChoice) -> Librar
     """Return the library that ``--client`` names, or the default for this cluster and machine."""
     if fields["client"] is not None:
         return LibraryChoice(fields["client"])
+    if fields["driver"] or fields["client_source"]:
+        return LibraryChoice("")
     if cluster.in_kubernetes:
         return LibraryChoice(CLIENT_GO)  # the image has it
     return LibraryChoice(RUN["client"].off) if fields["target"] else choose_library()

@@ -125,16 +125,16 @@ def _plain_cluster(options: RunOptions, proxy: Proxy | None, quick_elections: bo
         case "sql":
             return SqlCluster(session or Session(options.cluster, server="", level=""), proxy)
         case "pd" | "unknown":  # it refuses all URLs but its own
-            return ExternalCluster(options.cluster, options.client, proxy, _access_of(options))
+            return ExternalCluster(options.cluster, options.used_library, proxy, _access_of(options))
         case "none":
-            return ExternalCluster("", options.client, proxy)
+            return ExternalCluster("", options.used_library, proxy)
 
 
 def _access_of(options: RunOptions) -> Access:
     if not options.hosts or options.hosts == UNNAMED_HOSTS:
         return Access.of(options)
     access = Access.of(options).knowing(read_hosts(Path(options.hosts)).names())
-    require_access(options.client, access)
+    require_access(options.used_library, access)
     return access
 
 
@@ -153,16 +153,16 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     from quorumquake.cluster.tikv_in_docker import DockerCluster, engine_answers  # noqa: PLC0415 (slow)
 
     if options.docker is None:
-        cluster = DockerCluster.existing(options.cluster_choice.place, options.client)
+        cluster = DockerCluster.existing(options.cluster_choice.place, options.used_library)
     else:
         names = (*options.nemesis, *(fault.kind for fault in options.faults or ()))
         disks = options.docker.disks or any(name in OF_DISKS for name in names)
         servers = dataclasses.replace(options.docker, disks=disks)
         if (say := _ON_ASSUMPTION.get()) and not engine_answers():
             say(ASSUMED)
-            cluster = AssumedDockerCluster(servers, options.client, options.releases[1:])
+            cluster = AssumedDockerCluster(servers, options.used_library, options.releases[1:])
         else:
-            cluster = DockerCluster.new(servers, "", options.client, options.releases[1:])
+            cluster = DockerCluster.new(servers, "", options.used_library, options.releases[1:])
         cluster.set_up_for(needs_of(options))
         if options.uses_library and not options.uses_raw and cluster.setup.serves_only_raw_keys():
             raise UsageError(f"{servers.kv_config} {ONLY_RAW_KEYS}")

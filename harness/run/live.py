@@ -335,6 +335,7 @@ def _make_pool(plan: Plan, folder: RunFolder, wrappers: Sequence[Feature], colle
         REAL_DEADLINE_NS,
         folder.clients,
         client=spec.client,
+        driver=plan.driver,
         wrappers=wrappers,
         guards_old_reads=others_may_collect,
     )

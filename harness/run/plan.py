@@ -23,6 +23,7 @@ from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import (
     CLIENT_GO,
+    Driver,
     describe_library,
     require_access,
 )
@@ -39,6 +40,7 @@ from quorumquake.harness.feature import AddedFaults
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.run.asked import read_asked_run
 from quorumquake.harness.run.auto_rate import ChosenLoad, choose_load
+from quorumquake.harness.run.chosen_driver import driver_of
 from quorumquake.harness.run.clusters import (
     choose_session,
     make_cluster,
@@ -62,7 +64,8 @@ MODES: Final = ("locks", "commit", "read-from", "staleness")  # the options abou
 class Plan(msgspec.Struct):
     """A run that is ready to start. ``run_id`` is a part of the keys that the workload uses.
 
-    The ids of its traces follow from ``trace_seed``, which is empty if it sends none.
+    The ids of its traces follow from ``trace_seed``, which is empty if it sends none. ``driver`` is None for
+    tikv-client and the pinned client-go.
     """
 
     spec: RunSpec
@@ -72,6 +75,7 @@ class Plan(msgspec.Struct):
     selection: Selection
     schedule: Schedule
     trace_seed: str = ""
+    driver: Driver | None = None
 
 
 def plan_run(spec: RunSpec) -> Plan:
@@ -81,6 +85,8 @@ def plan_run(spec: RunSpec) -> Plan:
         UsageError: the options do not fit together.
         EnvironmentFailure: the cluster cannot have one of the faults, or an SQL database does not answer.
     """
+    driver = driver_of(spec)
+    spec = dataclasses.replace(spec, library=driver.facts if driver else None)
     run_id = "sim" if spec.simulated else secrets.token_hex(6)
     workload = make_workload(spec.workload, spec.workload_options, run_id)
     traits = traits_of(workload)
@@ -90,7 +96,7 @@ def plan_run(spec: RunSpec) -> Plan:
         raise UsageError(f"--target is for the workload http, not for {spec.workload}")
     pipelining.check_options(spec, traits.usual_locks)
     if spec.uses_library:
-        require_access(spec.client, Access.of(spec))
+        require_access(spec.used_library, Access.of(spec))
     if spec.uses_sql:  # refuse what no database can do before connecting to one
         _require_support(spec, workload, offer_of(spec).capabilities)
         session = choose_session(spec, workload)
@@ -112,7 +118,7 @@ def plan_run(spec: RunSpec) -> Plan:
     is_drawn = spec.faults is None and spec.operations is None  # the author of a scenario decides what it shows
     needs_overlap = is_drawn and spec.concurrency > 1 and traits.has_transactions
     stored = dataclasses.replace(spec, needs_overlap=needs_overlap, **faults.spec_fields())
-    return Plan(stored, run_id, cluster, workload, selection, schedule, _start_traces(workload, spec, run_id))
+    return Plan(stored, run_id, cluster, workload, selection, schedule, _start_traces(workload, spec, run_id), driver)
 
 
 def _chosen_faults(spec: RunSpec) -> FaultChoice:
@@ -174,7 +180,7 @@ def used_client(spec: RunSpec) -> str:
     if spec.server:
         return f" ({spec.server}, {spec.isolation}{f', {spec.locks} locks' if spec.locks else ''})"
     reason = f" ({spec.client_reason})" if spec.client_reason else ""
-    return f" with {describe_library(spec.client)}{reason}" if spec.uses_library else ""
+    return f" with {describe_library(spec.used_library)}{reason}" if spec.uses_library else ""
 
 
 def unused_modes(spec: RunSpec) -> str:
@@ -183,10 +189,13 @@ def unused_modes(spec: RunSpec) -> str:
         return ""
     modes = Modes.of(spec)
     asked: dict[str, int] = dict.fromkeys((*modes.commit, *modes.read_from), 1)
-    if not (unused := modes_missed(asked, (*MIXED_COMMITS, *get_args(ReadFrom)))):
+    possible = [
+        each for each in (*MIXED_COMMITS, *get_args(ReadFrom)) if not (spec.library and spec.library.lacks(each))
+    ]
+    if not (unused := modes_missed(asked, possible)):
         return ""
     option = "--deep" if spec.cluster_choice.owned else "--commit mixed --read-from mixed"
-    client = "" if spec.client == CLIENT_GO else f" --client {CLIENT_GO}"
+    client = "" if spec.library or spec.client == CLIENT_GO else f" --client {CLIENT_GO}"
     return f"this run had no {either(unused)}; {option}{client} tests them"
 
 

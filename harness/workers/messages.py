@@ -12,7 +12,7 @@ import msgspec
 
 from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.cluster.tikv.clients.library import DEFAULT
+from quorumquake.cluster.tikv.clients.library import DEFAULT, Driver
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op, TimedOp
@@ -34,6 +34,7 @@ class Job(msgspec.Struct, frozen=True):
         guards_old_reads: whether other programs may collect garbage; see ``cluster.old_reads``.
         wrappers: the features that wrap the stores, by ``harness.feature.names_of``.
         spec: the spec for these features, without a scenario's faults and operations; None without such features.
+        driver: the driver to use instead of ``client``.
     """
 
     workload: str
@@ -48,6 +49,7 @@ class Job(msgspec.Struct, frozen=True):
     guards_old_reads: bool = False
     wrappers: Sequence[str] = ()
     spec: RunSpec | None = None
+    driver: Driver | None = None
 
 
 # From the harness to a client process.

@@ -23,7 +23,7 @@ from quorumquake.cluster.api.errors import Unavailable
 from quorumquake.cluster.api.requests import ClientRequests
 from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.cluster.tikv.clients.library import DEFAULT
+from quorumquake.cluster.tikv.clients.library import DEFAULT, Driver
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.time import MICROSECOND, SECOND, RealClock
@@ -77,6 +77,7 @@ class WorkerPool:
         deadline_ns: the time limit of an operation.
         log: the file for the standard error of the client processes. None: the harness's standard error.
         client: the name of the client library.
+        driver: the driver to use instead.
         wrappers: the features that wrap the stores.
         guards_old_reads: whether other programs may collect garbage.
     """
@@ -90,6 +91,7 @@ class WorkerPool:
         log: Path | None = None,
         *,
         client: str = DEFAULT,
+        driver: Driver | None = None,
         wrappers: Sequence[Feature] = (),
         guards_old_reads: bool = False,
     ) -> None:
@@ -98,7 +100,9 @@ class WorkerPool:
         job = Job(f"{class_.__module__}:{class_.__qualname__}", options, run_id, (), deadline_ns, client)
         spec = dataclasses.replace(wrappers[0].spec, faults=None, operations=None, accepted=()) if wrappers else None
         names = names_of([type(each) for each in wrappers])
-        self._job = msgspec.structs.replace(job, guards_old_reads=guards_old_reads, wrappers=names, spec=spec)
+        self._job = msgspec.structs.replace(
+            job, guards_old_reads=guards_old_reads, wrappers=names, spec=spec, driver=driver
+        )
         self.wrappers = wrappers
         self._log = log
         self._forker: ForkServer | None = None

@@ -7,6 +7,7 @@ runs in a child of the client process, which ends with it.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import importlib
 import os
 import socket
@@ -25,23 +26,26 @@ from quorumquake.cluster.api.requests import DONE_TO_REQUESTS
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.sql.store import SqlStore
-from quorumquake.cluster.tikv.access_check import probe
-from quorumquake.cluster.tikv.clients.library import OpenStore, store_opener
+from quorumquake.cluster.tikv.access_check import probe, read_one_key
+from quorumquake.cluster.tikv.clients.library import Openers, OpenStore, divided_openers, store_opener
 from quorumquake.cluster.tikv.pd_api import PdApi
-from quorumquake.harness.core.errors import ExitCode, QuorumquakeError
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, QuorumquakeError
 from quorumquake.harness.core.interfaces import Client, Workload
 from quorumquake.harness.core.interpreter import UNRECORDABLE, GuardedClient, unrecordable
 from quorumquake.harness.core.mistakes import NOTED_MISTAKES
-from quorumquake.harness.core.op import CLIENT_MISTAKES, REQUEST_FAULTS, Op, TimedOp
+from quorumquake.harness.core.op import BY_HARNESS, CLIENT_MISTAKES, REQUEST_FAULTS, Op, TimedOp
 from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.core.user_errors import explain
 from quorumquake.harness.feature import Feature, Features, wrapped_store
 from quorumquake.harness.system.aio import Framed
 from quorumquake.harness.workers import messages
+from quorumquake.harness.workers.own_work import DividedStore, OwnWork, Turn
 
 HEARTBEAT_S: Final = 0.04  # between two reports while operations are running
 SPARE_S: Final = 1.0  # of an operation's time, for what it does outside its transaction
+PROBE_RETRIES: Final = 3  # a library may give up at once while a leader changes
 PD_S: Final = 2.0  # for a member of PD to report the safe point
+_OF_REQUEST_FAULTS: Final = ("disturb_requests", "drain_requests", "hold_requests")
 
 
 def load_workload(job: messages.Job) -> Workload:
@@ -55,10 +59,13 @@ def load_wrappers(job: messages.Job) -> list[Feature]:
     return Features.named(job.spec, job.wrappers).each if job.spec else []
 
 
-def _store_opener(job: messages.Job) -> OpenStore:
-    if job.session is not None:
-        return partial(SqlStore, job.session)
-    return store_opener(job.client, job.addresses, job.deadline_ns / SECOND - SPARE_S, job.routes, job.access)
+def _store_openers(job: messages.Job) -> Openers:
+    """Return what opens the clients of the workload, and those of the harness. They differ only with a driver."""
+    settings = (job.addresses, job.deadline_ns / SECOND - SPARE_S, job.routes, job.access)
+    if job.driver:
+        return divided_openers(job.driver, *settings)
+    opener = store_opener(job.client, *settings) if job.session is None else partial(SqlStore, job.session)
+    return Openers(opener, opener, opener)
 
 
 def run_client_process(job: messages.Job, sock: socket.socket) -> NoReturn:
@@ -79,7 +86,7 @@ async def _serve(job: messages.Job, sock: socket.socket) -> None:
 class _LogicalProcess:
     """The state of one logical process of the history: its client, and the one operation that it is running."""
 
-    __slots__ = ("client", "client_contexts", "guard", "number", "started", "task")
+    __slots__ = ("client", "client_contexts", "guard", "number", "started", "task", "turn")
 
     def __init__(self, number: int, client: GuardedClient) -> None:
         self.number = number
@@ -87,6 +94,7 @@ class _LogicalProcess:
         self.client_contexts: Sequence[Any] = ()  # with its operation
         self.guard: GuardedStore | None = None
         self.task: asyncio.Task[None] | None = None
+        self.turn = Turn()
         self.started = 0  # when the running operation started; 0: none is running
 
 
@@ -99,13 +107,16 @@ class ClientProcess(Framed):
         self._job = job
         self._workload = load_workload(job)
         self._wrappers = load_wrappers(job)
-        self._open_store = _store_opener(job)
+        self._openers = _store_openers(job)
+        self._own_work = OwnWork() if job.driver else None
         self._processes: dict[int, _LogicalProcess] = {}
         self._done: list[messages.OpDone] = []  # for the next report
         self._report_is_planned = False
         self._announces_commits = False
         self._tasks: set[asyncio.Task[object]] = set()
-        self._spare_store: Store | None = None  # the client of garbage collection and of the nemesis
+        self._spare_stores: dict[
+            OpenStore, Store
+        ] = {}  # by opener: the clients of garbage collection and of the nemesis
         self._safe_point: SafePointWatch | None = None
         if job.guards_old_reads:
             self._safe_point = SafePointWatch(PdApi(job.addresses, PD_S, job.access).safe_point)
@@ -155,8 +166,10 @@ class ClientProcess(Framed):
         return process
 
     async def _open_client(self, process: int) -> Client:
-        store = self._open_store(partial(self._before_commit, process))
+        store = self._openers.workload(partial(self._before_commit, process))
         owner = self._processes[process]
+        if driver := self._job.driver:
+            store = cast("Store", DividedStore(store, self._openers.harness(), owner.turn, driver.facts))
         if self._safe_point is not None:
             owner.guard = GuardedStore(store, self._safe_point)
             store = cast("Store", owner.guard)
@@ -195,10 +208,11 @@ class ClientProcess(Framed):
         self.stopped.set_result(None)
 
     async def _call(self, call: messages.RemoteCall) -> None:
-        store = self._open_store()
+        store = self._openers.harness()
         try:
             if call.what == "probe":
                 await probe(store, self._job.addresses)
+                await self._probe_driver()
             else:
                 await self._workload.setup(wrapped_store(self._wrappers, store))
             await store.close()
@@ -211,9 +225,28 @@ class ClientProcess(Framed):
         else:
             self._send(messages.Answer(call.id))
 
+    async def _probe_driver(self) -> None:
+        """Raise an EnvironmentFailure if the run has a driver that cannot read from the cluster."""
+        if self._job.driver is None:
+            return
+        store = self._openers.workload()
+        try:
+            for _ in range(PROBE_RETRIES):
+                with contextlib.suppress(StoreError):
+                    await read_one_key(store)
+                    return
+                await asyncio.sleep(0.5)
+            await read_one_key(store)
+        except StoreError as error:
+            title = self._job.driver.facts.title
+            raise EnvironmentFailure(f"the cluster serves, but a read by {title} failed: {error}") from None
+        finally:
+            await store.close()
+
     async def _ask(self, call: messages.RemoteCall) -> None:
         """Call a method of a database client that no operation uses, and send the result or error to the harness."""
-        store = self._spare_store = self._spare_store or self._open_store()
+        opener = self._openers.faults if call.what in _OF_REQUEST_FAULTS else self._openers.harness
+        store = self._spare_stores[opener] = self._spare_stores.get(opener) or opener()
         try:
             value = await getattr(store, call.what)(*call.arguments)
         except StoreError as error:
@@ -228,6 +261,8 @@ class ClientProcess(Framed):
         DONE_TO_REQUESTS.set(faults := [])
         NOTED_MISTAKES.set(mistakes := [])
         started = process.started = time.monotonic_ns()
+        if self._own_work:
+            process.turn.is_of_harness = self._own_work.includes(op, started)
         completion = await process.client.invoke(op)
         process.started = 0
         process.task = None
@@ -235,6 +270,10 @@ class ClientProcess(Framed):
         notes: dict[str, Any] = {REQUEST_FAULTS: [each.note() for each in faults]} if faults else {}
         if mistakes:
             notes[CLIENT_MISTAKES] = msgspec.to_builtins(mistakes)
+        if self._own_work:
+            self._own_work.observe(op, completion, ended)
+        if process.turn.is_of_harness:
+            notes[BY_HARNESS] = True
         if process.guard is not None:
             notes |= process.guard.end_operation()
         if notes:

@@ -18,6 +18,7 @@ from quorumquake.cluster.hosts.docker.images import ensure_images, run_once
 from quorumquake.cluster.hosts.docker.objects import new_name
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.netns import is_privileged
+from quorumquake.cluster.tikv.clients.client_rust import build as rust_build
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO, prepare_library
 from quorumquake.cluster.tikv.layout import PROGRAMS, ClusterLayout
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older, release_name
@@ -113,6 +114,10 @@ def disks(servers):
 
 def clocks(servers):
     return local_engine(servers) or ("" if is_privileged() and platform.machine() == "x86_64" else "needs root, x86-64")
+
+
+def rust(_servers):
+    return "" if rust_build.is_available() else "needs Rust"
 
 
 def second_version(servers):

@@ -13,8 +13,9 @@ from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import Results
+from quorumquake.workloads.parts.modes import MIXED_COMMITS
 from tests.real.own_cluster import compose, own_cluster
-from tests.real.servers import ROOT, USUAL, clocks, disks, local_engine, pipelining, second_version
+from tests.real.servers import ROOT, USUAL, clocks, disks, local_engine, pipelining, rust, second_version
 from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row
 
 LONG_LIMIT_S = 1200  # for a command with several runs, or one that shrinks programs
@@ -164,6 +165,10 @@ _RAW = (
     f"quorumquake run raw {_IN_DOCKER} --deep --nemesis partition,kill,schedule,requests --time-limit 50 "
     "--client-anomalies ignore"
 )
+_RUST = (
+    f"quorumquake run bank {_IN_DOCKER} --client client-rust --workload-opt accounts=40 --nemesis requests "
+    "--time-limit 15 --client-anomalies ignore"
+)
 
 TRIALS = {
     "contract": Contract(),
@@ -214,6 +219,7 @@ TRIALS = {
     "fuzz": Fuzz(),
     "raw": Run(_RAW),
     "raw-v2": Run(f"{_RAW} --api-version 2"),
+    **{f"rust-{way}": Run(f"{_RUST} --commit {way}", needs=(local_engine, rust)) for way in MIXED_COMMITS},
     "pd-power-loss": Run(
         "quorumquake run register --cluster docker --nemesis power-loss --seed 95 --time-limit 30",
         ExitCode.ANOMALY,

@@ -12,7 +12,7 @@ from typing import Any, Final, cast
 
 from quorumquake.cluster.api import Snapshot, Store, Txn
 from quorumquake.cluster.api.errors import TooOld
-from quorumquake.cluster.api.store import ScansReverse, reads_latest, scans_reverse
+from quorumquake.cluster.api.store import ScansReverse, driver_lacks, reads_latest, scans_reverse
 from quorumquake.harness.core.op import EPOCH, SET_UP
 from quorumquake.workloads.parts.bank_record import (
     AccountKeys,
@@ -143,9 +143,11 @@ class BankClient(TxnClient):
         self._note_read(value, pairs)
 
     async def _read_all(self, txn: Txn | Snapshot, value: dict[str, Any]) -> Iterable[tuple[bytes, bytes]]:
-        """Read all accounts by the method ``value["via"]``; change it to ``scan`` if the store cannot scan backward."""
-        if value["via"] == "reverse-scan" and not scans_reverse(txn):
+        """Read all accounts by the method ``value["via"]``; change it to a simpler one if the store lacks it."""
+        if value["via"] == "reverse-scan" and (not scans_reverse(txn) or driver_lacks(self.store, "scan-reverse")):
             value["via"] = "scan"
+        if value["via"] == "scan" and driver_lacks(self.store, "scan"):
+            value["via"] = "batch_get"
         reverse = value["via"] == "reverse-scan"
         keys = self._layout.keys
         if value["via"] not in {"scan", "reverse-scan"}:

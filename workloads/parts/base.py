@@ -91,6 +91,9 @@ class TxnWorkload:
         has_transactions: whether its operations are transactions, so that ``modes`` apply to them.
         needs: what the cluster must be able to do: names of ``Cluster.capabilities``.
         own_modes: the ways to commit and to read that its operations use whatever the run asks for.
+        driver_needs: further abilities without which a driver cannot run it, such as ``scan``.
+        driver_wishes: the abilities that it uses only if the driver has them.
+        driver_lacks: those of them that the driver of this run lacks; known only where operations are drawn.
         usual_locks: the value of ``--locks`` without this option.
         MISTAKES: mistakes of an application, each with a sentence. The option ``mistake`` plants one.
         mistake: the one that is planted, or ``none``.
@@ -110,6 +113,9 @@ class TxnWorkload:
     has_transactions: ClassVar[bool] = True
     needs: ClassVar[tuple[str, ...]] = ()
     own_modes: ClassVar[tuple[str, ...]] = ()
+    driver_needs: tuple[str, ...] = ()
+    driver_wishes: tuple[str, ...] = ()
+    driver_lacks: tuple[str, ...] = ()
     usual_locks: ClassVar[str] = "optimistic"  # tikv-client waits for seconds at the locks of others
     reach_ms: ClassVar[int] = 0
     modes: Modes = Modes()

@@ -17,6 +17,7 @@ from quorumquake.workloads.parts.client import Refused, roll_back
 
 HOT: Final = "hot"  # in a transfer's value: the ``account``, the ``records`` to leave on it, and how many are ``done``
 FEWEST_ACCOUNTS: Final = 3  # the hot one, and two for the other transfers
+HOT_NEEDS: Final = ("lock", "insert")  # of a driver
 LONG_RUN: Final = 40  # a value of ``lock_runs`` whose runs all exceed 8 records, and mostly 16
 # The records that one transfer leaves. TiKV may collapse rollbacks that follow each other, so each follows a lock.
 PATTERNS: Final = (("lock", "lock", "lock"), ("lock", "rollback", "lock"), ("lock", "lock", "rollback"))

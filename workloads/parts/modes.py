@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Final, get_args
 
 import msgspec
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
+from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.errors import UsageError
@@ -47,14 +49,15 @@ class Modes(msgspec.Struct, frozen=True):
     def of(options: RunOptions, usual_locks: str = PLAIN["locks"]) -> Modes:
         """Return the lock modes, commit protocols and read sources that a run's options ask for.
 
-        ``usual_locks`` is the workload's default lock mode.
+        ``usual_locks`` is the workload's default lock mode. ``mixed`` means those that the driver has.
         """
+        chosen = partial(_chosen, options.library)
         return Modes(
-            _chosen(options.locks or ("optimistic" if options.commit == "pipelined" else usual_locks), get_args(Locks)),
-            _chosen(options.commit, MIXED_COMMITS),
-            _chosen("follower" if options.reader else options.read_from, get_args(ReadFrom)),
+            chosen(options.locks or ("optimistic" if options.commit == "pipelined" else usual_locks), get_args(Locks)),
+            chosen(options.commit, MIXED_COMMITS),
+            chosen("follower" if options.reader else options.read_from, get_args(ReadFrom)),
             round(options.staleness_s * 1000),
-            not options.simulated and options.client == "client-go",
+            not options.simulated and options.used_library != "tikv-client",
             bool(options.reader),
             varies=options.uses_sql and not options.steady,
             at_safe_ts=options.read_from == SAFE_TS,
@@ -94,15 +97,19 @@ class Modes(msgspec.Struct, frozen=True):
 
 
 def require_client_go(options: RunOptions, option: str) -> None:
-    """Raise a UsageError that names ``option`` unless the run's clients use client-go on a real TiKV."""
+    """Raise a UsageError that names ``option`` unless the run's clients use the pinned client-go on a real TiKV."""
     if options.simulated or options.uses_sql:
         raise UsageError(f"{option} needs a real TiKV: use --cluster docker or --cluster pd://HOST:PORT")
+    if options.library:
+        raise UsageError(f"{option} does not work with {options.library.title}; it needs the pinned client-go")
     if options.client != "client-go":
         raise UsageError(f"{option} does not work with {options.client}; add --client client-go")
 
 
-def _chosen(name: str, all_of_them: tuple[Any, ...]) -> tuple[Any, ...]:
-    return all_of_them if name == MIXED else (_VARIANT_OF.get(name, name),)
+def _chosen(library: LibraryFacts | None, name: str, all_of_them: tuple[Any, ...]) -> tuple[Any, ...]:
+    if name != MIXED:
+        return (_VARIANT_OF.get(name, name),)
+    return tuple(each for each in all_of_them if library is None or not library.lacks(each))
 
 
 def _without_defaults(**modes: str) -> dict[str, Any]:

@@ -42,6 +42,8 @@ class Traits(NamedTuple):
     has_transactions: bool = False
     needs: tuple[str, ...] = ()
     own_modes: tuple[str, ...] = ()
+    driver_needs: tuple[str, ...] = ()
+    driver_wishes: tuple[str, ...] = ()
     usual_locks: str = ""
     reach_ms: int = 0
     MISTAKES: Mapping[str, str] = {}

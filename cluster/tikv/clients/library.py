@@ -3,23 +3,33 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import cache, partial
+from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
 from quorumquake.cluster.api import COLLECT_GARBAGE, READ_REPLICAS, Capability, Store
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients import tikv_client
+from quorumquake.cluster.tikv.clients.checkout import read_checkout
 from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
+from quorumquake.cluster.tikv.clients.client_rust import build as rust_build
+from quorumquake.cluster.tikv.clients.driver.process import ask_hello
+from quorumquake.cluster.tikv.clients.wire.store import WatchedGoStores, WatchedStores
 from quorumquake.cluster.tikv.pd_api import parse_pd_url
+from quorumquake.harness.config.given_options import read_options
+from quorumquake.harness.config.library_facts import Library, LibraryFacts
+from quorumquake.harness.config.options import CLIENT
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.system.install_hint import install_hint
 
 CLIENT_GO: Final = "client-go"
+CLIENT_RUST: Final = "client-rust"
 DEFAULT: Final = "tikv-client"  # of runs that were recorded before there was a choice
 
 SIMULATED: Final[ContextVar[Callable[[], Store] | None]] = ContextVar("SIMULATED", default=None)
@@ -49,6 +59,39 @@ def choose_library() -> LibraryChoice:
         f"there is no client library for a real cluster, and {reason}: {install_hint(extra='go')}, or install "
         "the wheel of quorumquake for this platform, which contains client-go"
     )
+
+
+class Driver(NamedTuple):
+    """The command that starts a driver, and what it has said of its library."""
+
+    command: tuple[str, ...]
+    facts: LibraryFacts
+
+
+def find_driver(client: str, driver: str, source: str, say: Callable[[str], object]) -> Driver:
+    """Build the driver that ``--driver`` or ``--client-source`` chooses, or else client-rust's; ask what it can do.
+
+    Raises:
+        UsageError: these options contradict each other or ``--client``, or the folder is no checkout.
+        EnvironmentFailure: the driver cannot be built, or does not answer.
+    """
+    if driver and (client or source):
+        raise UsageError(f"--driver has its own library: omit {'--client-source' if source else '--client'}")
+    if not source:
+        return _greet(shlex.split(driver) or [str(rust_build.build_program(say))])
+    checkout = read_checkout(Path(source))
+    if client not in ("", checkout.library):
+        raise UsageError(f"{source} is a checkout of {checkout.library}, not of {client}: omit --client")
+    builder = build if checkout.library == CLIENT_GO else rust_build
+    command, facts = _greet([str(builder.build_against(checkout, say))])
+    commit = (checkout.commit or "an unknown commit") + ("-dirty" if checkout.dirty else "")
+    name = checkout.library if checkout.library == CLIENT_GO or checkout.package == DEFAULT else checkout.package
+    return Driver(command, LibraryFacts(name, checkout.version, commit, facts.can, has_own_faults=builder is build))
+
+
+def _greet(command: Sequence[str]) -> Driver:
+    hello = ask_hello(command)
+    return Driver(tuple(command), LibraryFacts(hello.library, hello.version, can=tuple(sorted(hello.can))))
 
 
 class OpenStore(Protocol):
@@ -85,11 +128,38 @@ def store_opener(
     return partial(tikv_client.TikvStore, addresses)
 
 
-def require_access(library: str, access: Access) -> None:
+class Openers(NamedTuple):
+    """Open the clients for the workload, for the harness's own work, and for the control of request faults."""
+
+    workload: OpenStore
+    harness: OpenStore
+    faults: OpenStore
+
+
+def divided_openers(
+    driver: Driver, addresses: Sequence[str], txn_timeout_s: float, routes: Sequence[str], access: Access
+) -> Openers:
+    """Return the functions that open clients of a driver, and of the pinned client-go; see ``store_opener``."""
+    pinned = GoStores(addresses, txn_timeout_s, routes, access)
+    with_relay = pinned if driver.facts.has_relay else None
+    settings = (driver.command, addresses, txn_timeout_s, access, with_relay)
+    if not driver.facts.has_own_faults:
+        return Openers(WatchedStores(*settings).open, pinned.open, pinned.open)
+    watched = WatchedGoStores(*settings)
+    return Openers(watched.open, pinned.open, watched.open)
+
+
+def require_access(library: Library, access: Access) -> None:
     """Raise a UsageError if a file of ``access`` is wrong, or the library cannot connect in that way."""
     if replace(access, raw=False) == PLAIN:
         return
-    if library != CLIENT_GO:
+    if isinstance(library, LibraryFacts):
+        if access.names:
+            raise UsageError(f"{library.title} cannot find the address of {access.names[0][0]}: add it to /etc/hosts")
+        for ability, is_needed in (("tls", access.cacert), ("keyspace", access.keyspace)):
+            if is_needed and library.lacks(ability):
+                raise UsageError(f"this cluster needs `{ability}`, which the driver of {library.title} lacks")
+    elif library != CLIENT_GO:
         needs = "" if build.is_available() else f", which needs Go {build.needed_go()} or newer"
         lack = (
             f"cannot find the address of {access.names[0][0]}" if access.names else "can use neither TLS nor keyspaces"
@@ -104,14 +174,18 @@ def prepare_library(library: str, say: Callable[[str], object]) -> None:
     Raises:
         EnvironmentFailure: it cannot be built.
     """
-    if library == CLIENT_GO:
+    if library != DEFAULT:
         build.build_program(say)
 
 
-def abilities(library: str) -> dict[str, Capability]:
+def abilities(library: Library) -> dict[str, Capability]:
     """Return whether clients can read from followers, collect garbage and use RawKV."""
-    if library == CLIENT_GO:
-        return dict.fromkeys((READ_REPLICAS, COLLECT_GARBAGE, RAW_KEYS), Capability(available=True))
+    found = dict.fromkeys((READ_REPLICAS, COLLECT_GARBAGE, RAW_KEYS), Capability(available=True))
+    if isinstance(library, LibraryFacts) and not library.allows_garbage_collection:
+        reason = f"the run collects no garbage, because no relay can stop the late requests of {library.title}"
+        found[COLLECT_GARBAGE] = Capability(False, reason)
+    if library != DEFAULT:  # the feature ``DriverLimits`` refuses what else a driver lacks
+        return found
     return {
         READ_REPLICAS: Capability(False, f"{library} reads only from leaders; add --client {CLIENT_GO}"),
         COLLECT_GARBAGE: Capability(False, f"{library} cannot collect garbage; add --client {CLIENT_GO}"),
@@ -119,8 +193,10 @@ def abilities(library: str) -> dict[str, Capability]:
     }
 
 
-def describe_library(library: str) -> str:
+def describe_library(library: Library) -> str:
     """Return name and version."""
+    if isinstance(library, LibraryFacts):
+        return library.title
     version = build.client_version() if library == CLIENT_GO else tikv_client.client_version()
     return f"{library} {version}".strip()
 
@@ -133,6 +209,8 @@ def connect(
     cert: str | os.PathLike[str] | None = None,
     key: str | os.PathLike[str] | None = None,
     keyspace: str | None = None,
+    client_source: str | os.PathLike[str] | None = None,
+    driver: str | Sequence[str] | None = None,
 ) -> Store:
     """Return a client of the cluster at ``url``. It connects at its first use.
 
@@ -141,19 +219,26 @@ def connect(
 
     Args:
         url: ``pd://HOST:PORT[,HOST:PORT...]``.
-        client: ``tikv-client`` or ``client-go``; None: client-go if it is there or can be built.
+        client: ``tikv-client``, ``client-go`` or ``client-rust``; None: client-go if it is there or can be built.
         cacert: the file of the CA, for TLS.
         cert: the file of the client's certificate.
         key: the file of its private key.
         keyspace: the name of a keyspace, in a cluster with API version 2.
+        client_source: a checkout of client-rust or client-go to use.
+        driver: the command of a driver to use. With it, client-rust or a checkout, no error of a commit is definite.
 
     Raises:
-        UsageError: the URL is malformed, a file is wrong, or tikv-client would need TLS or a keyspace.
-        EnvironmentFailure: client-go cannot be built, or there is no client library.
+        UsageError: the URL is malformed, a file is wrong, or the library lacks TLS or keyspaces.
+        EnvironmentFailure: the driver cannot be built, or there is no client library.
     """
     addresses = parse_pd_url(url)
     if simulated := SIMULATED.get():
         return simulated()
     cacert, cert, key = (os.fspath(each or "") for each in (cacert, cert, key))
     access = Access(cacert, cert, key, keyspace or "")
+    if client == CLIENT_RUST or client_source or driver:
+        given = read_options({"driver": driver, "client-source": client_source}, CLIENT)
+        found = find_driver(client or "", given.get("driver", ""), given.get("client-source", ""), lambda _: None)
+        require_access(found.facts, access)
+        return WatchedStores(found.command, addresses, None, access, None).open()
     return store_opener(client or choose_library().name, addresses, access=access)()

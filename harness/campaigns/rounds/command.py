@@ -20,7 +20,7 @@ from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS, ExploreOptions
 from quorumquake.harness.config.given_options import fields_of, read_options
 from quorumquake.harness.config.option_table import SIM
-from quorumquake.harness.config.options import RUN
+from quorumquake.harness.config.options import RUN, RUNNING_CODE
 from quorumquake.harness.core.errors import (
     EnvironmentFailure,
     ExitCode,
@@ -91,6 +91,9 @@ def _continued(folder: Path, workload: str | None, typed: Mapping[str, Any]) -> 
     tally = read_tally(folder)
     changed = {name: typed[name] for name in _MAY_CHANGE if name in typed}
     tally.given = read_options(tally.given | changed, FIXED_IN_ROUNDS, f"{folder / TALLY}: ")
+    for name, placeholder in RUNNING_CODE.items():
+        if name in tally.given and name not in typed:
+            raise UsageError(f"the search in {folder} had --{name}, which runs code: give --{name} {placeholder} again")
     before = {**tally.given, "seed": tally.seed}
     differing = [
         f"--{name}" for name in (*FIXED_IN_ROUNDS, "seed") if name in typed and typed[name] != before.get(name)

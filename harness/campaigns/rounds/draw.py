@@ -14,11 +14,13 @@ from typing import Any, Final
 
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, SearchTally
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.option_types import MIXED
-from quorumquake.harness.config.options import SERVERS
+from quorumquake.harness.config.options import CLIENT, SERVERS
 from quorumquake.harness.core.rng import Stream, Streams, by_weight
+from quorumquake.harness.run.asked import read_asked_run
 from quorumquake.nemesis.registry import CHURN, FAILPOINTS, NEMESES, RAFT
-from quorumquake.workloads.parts.hot_account import LONG_RUN
+from quorumquake.workloads.parts.hot_account import HOT_NEEDS, LONG_RUN
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 Choices = Mapping[str, Sequence[Any]]  # the values of each option; a repeated value is drawn more often
@@ -110,7 +112,9 @@ def draw_recipe(tally: SearchTally, number: int, nemeses: Sequence[str]) -> Reci
     if number % _PROGRAMS_EVERY == _PROGRAMS_EVERY // 2 and not tally.workload and set(tally.given) <= _FIT_PROGRAMS:
         return Recipe(PROGRAMS, stream.below(2**32))
     parent = _draw_parent(stream, tally.rounds)
-    workload = tally.workload or (parent.workload if parent else stream.choice(WORKLOADS))
+    lacking = _beyond_driver(tally.given)
+    workloads = [name for name in WORKLOADS if name not in lacking]
+    workload = tally.workload or (parent.workload if parent else stream.choice(workloads))
     seed = stream.below(2**32)
     drawn_nemeses = _draw_nemeses(stream, nemeses)
     if parent and set(parent.nemeses) <= set(nemeses):
@@ -118,11 +122,12 @@ def draw_recipe(tally: SearchTally, number: int, nemeses: Sequence[str]) -> Reci
             seed = parent.seed
         else:
             drawn_nemeses = parent.nemeses
-    options = _draw_values(stream, _open_options(workload, tally.given), parent.options if parent else {})
+    options = _draw_values(stream, _open_options(workload, tally.given, lacking), parent.options if parent else {})
     if {**options, **tally.given}.get("read-from") not in ("stale", MIXED):
         options.pop("staleness", None)
     # The options of a workload may depend on each other, such as a total and its accounts.
     of_workload = {} if tally.given.get("workload-opt") else OF_WORKLOADS.get(workload, {})
+    of_workload = {name: [each for each in values if each not in lacking] for name, values in of_workload.items()}
     workload_options = _draw_values(stream, of_workload, parent.workload_options if parent else {})
     return Recipe(workload, seed, drawn_nemeses, options, workload_options)
 
@@ -150,8 +155,21 @@ def _draw_nemeses(stream: Stream, nemeses: Sequence[str]) -> tuple[str, ...]:
     return tuple(name for name in nemeses if name in chosen) or tuple(nemeses)
 
 
-def _open_options(workload: str, given: Mapping[str, Any]) -> Choices:
-    """Return the options that the user has not given, with the values that the workload and the release can have."""
+def _beyond_driver(given: Mapping[str, Any]) -> list[Any]:
+    """Return the workloads, and the values of options, that a run would refuse with the driver of the search."""
+    choice = {name: given[name] for name in CLIENT if name in given}
+    library = read_asked_run("bank", {**choice, "cluster": NEW_IN_DOCKER}, {}).options.library if choice else None
+    if library is None:
+        return []
+    modes = [mode for name in ("locks", "commit", "read-from") for mode in OF_TRANSACTIONS[name] if mode != MIXED]
+    needs: dict[Any, Sequence[str]] = {"reverse": ["scan-reverse"], LONG_RUN: HOT_NEEDS}  # of the bank's options
+    needs |= {mode: [mode] for mode in modes}
+    needs |= {name: traits_of(workload_class(name)).driver_needs for name in WORKLOADS}
+    return [value for value, abilities in needs.items() if any(map(library.lacks, abilities))]
+
+
+def _open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]) -> Choices:
+    """Return the options that the user has not given, with the values that workload, release and driver can have."""
     choices = dict(OF_CLUSTERS)
     if "kv" in given or "pd-config" in given:  # they decide how many replicas there are
         del choices["replicas"]
@@ -162,7 +180,7 @@ def _open_options(workload: str, given: Mapping[str, Any]) -> Choices:
         choices.pop("locks", None)
         choices.pop("change-feed", None)
     version = given.get("version", SERVERS["version"].default)
-    impossible = [mode for mode, since in MODES_SINCE.items() if is_older(version, since)]
+    impossible = [*lacking, *(mode for mode, since in MODES_SINCE.items() if is_older(version, since))]
     if traits.reach_ms or "stale" in traits.own_modes:  # the workload chooses its own timestamps
         impossible.append("safe-ts")
     return {

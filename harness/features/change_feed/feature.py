@@ -65,7 +65,7 @@ class FeedWatch(Feature):
             raise UsageError(f"--change-feed is for transactions, and the workload {spec.workload} has none")
         if "pipelined" in (spec.commit, *(op.modes.get("commit") for op in spec.operations or ())):
             raise UsageError("--change-feed does not work with --commit pipelined, which TiCDC does not support")
-        if spec.uses_library and spec.client != "client-go":
+        if spec.uses_library and spec.client == "tikv-client":
             raise UsageError(f"--change-feed does not work with {spec.client}; add --client client-go")
         if not prefix_of(workload):
             raise UsageError(f"--change-feed follows the keys below qq/WORKLOAD/RUN/, and {spec.workload} has others")

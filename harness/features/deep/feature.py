@@ -30,7 +30,7 @@ from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.nemesis.schedule_builder import ElectionTimes
 from quorumquake.workloads.parts.base import TxnWorkload
-from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, LONG_RUN
+from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, HOT_NEEDS, LONG_RUN
 from quorumquake.workloads.parts.modes import Modes
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
@@ -59,6 +59,8 @@ class Deep(Feature):
         settings.elections = _USUAL if self._keeps_settings else by_tick
         settings.has_quick_elections = not self._keeps_settings and tick_ms == QUICK_TICK_MS
         settings.collects_garbage = settings.counts_modes = not spec.uses_raw
+        if spec.library and not spec.library.allows_garbage_collection:
+            settings.collects_garbage = False
         modes = Modes.of(spec)
         settings.optional_modes = (  # here, ``mixed`` means those that the cluster has
             *(modes.commit if spec.commit == MIXED else ()),
@@ -104,7 +106,7 @@ class Deep(Feature):
                 "--deep changes servers and collects garbage, so it needs --cluster sim or docker; on your own "
                 f"cluster, use {others}"
             )
-        if spec.uses_library and spec.client != "client-go":
+        if spec.uses_library and spec.client == "tikv-client":
             raise UsageError(
                 f"--deep does not work with {spec.client}, which collects no garbage; add --client client-go"
             )
@@ -141,7 +143,7 @@ class Deep(Feature):
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         if phase == "main":
-            collects = COLLECT_GARBAGE not in traits_of(self.run.workload).needs
+            collects = self.settings.collects_garbage and COLLECT_GARBAGE not in traits_of(self.run.workload).needs
             return WithCollection(generator, self._safe_point, collects=collects)
         return observed(generator, self._follow) if phase == "all" else generator
 
@@ -157,7 +159,7 @@ class Deep(Feature):
         if not case.is_whole or self.spec.operations is not None:
             return results
         missed = modes_missed(results.details_of(Coverage.name).get("modes", {}), Modes.of(self.spec).unusual())
-        if self.settings.collects_garbage and not _has_collected(case.history):
+        if not self.spec.uses_raw and not _has_collected(case.history):
             missed.append("garbage collection")
         coverage = results.details_of(Coverage.name)
         in_summary = coverage.get(NEVER_VERIFIED, ())
@@ -174,7 +176,8 @@ def _more_operations(options: RunOptions) -> dict[str, Any]:
     """Return the options that give the bank reverse scans, and a hot account if it can spare one."""
     if options.workload != "bank":
         return {}
-    if options.workload_options["accounts"] < FEWEST_ACCOUNTS:
+    is_beyond_driver = options.library and any(map(options.library.lacks, HOT_NEEDS))
+    if is_beyond_driver or options.workload_options["accounts"] < FEWEST_ACCOUNTS:
         return {"scans": "both"}
     return {"scans": "both", "lock_runs": LONG_RUN}
 

@@ -1,0 +1,163 @@
+"""How options choose a driver, what a run leaves out for it, and that no file can start one."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from quorumquake.cluster.tikv.clients import library
+from quorumquake.harness.campaigns.compare import _other_options
+from quorumquake.harness.campaigns.gate import _runs, read_gate
+from quorumquake.harness.campaigns.rounds.draw import draw_recipe
+from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
+from quorumquake.harness.campaigns.rounds.tally import SearchTally, write_tally
+from quorumquake.harness.check.stored_run import read_spec, write_spec
+from quorumquake.harness.cli import main
+from quorumquake.harness.cli.commands import _spec_for_replay
+from quorumquake.harness.config.library_facts import LibraryFacts
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run import chosen_driver
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
+from quorumquake.harness.run.stored import features_of
+
+PD = "pd://127.0.0.1:1"  # the tests only plan
+PLAIN = ("optimistic", "two-phase")
+
+
+@pytest.fixture(autouse=True)
+def started(monkeypatch, tmp_path):
+    """The commands that were started. Each answers as a driver whose arguments are its further abilities."""
+    commands = []
+
+    def hello(command):
+        commands.append(command[0])
+        return SimpleNamespace(library=command[0], version="1", can=[*PLAIN, *command[1:]])
+
+    monkeypatch.setattr(library, "ask_hello", hello)
+    monkeypatch.setattr(chosen_driver, "_remembered_driver", library.find_driver)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.chdir(tmp_path)
+    with without_engine(lambda _: None):
+        yield commands
+
+
+def planned(workload="bank", workload_options=None, **options):
+    return plan_run(make_spec(workload, workload_options, **{"cluster": PD, "driver": "mine", **options}))
+
+
+def stored(path, plan):
+    folder = RunFolder(path)
+    path.mkdir()
+    write_spec(folder, plan.spec, plan.cluster)
+    folder.history.touch()
+    return folder
+
+
+def test_a_deep_run_leaves_out_what_the_driver_lacks_and_names_it():
+    plan = planned(cluster="docker", deep=True, driver="mine async scan snapshot")
+    modes = plan.workload.modes
+    assert (modes.locks, modes.commit, modes.read_from) == (("optimistic",), ("two-phase", "async"), ("leader",))
+    assert plan.spec.library.has_relay
+    assert "requests" in plan.spec.nemesis
+    (note,) = (note for feature in features_of(plan.spec).each for note in feature.notes() if "left out" in note)
+    assert note.endswith("`pessimistic`, `one-phase`, `follower`, `stale`, `scan-reverse`, `lock` and `insert`")
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        ({"commit": "async"}, "--commit async does not work with mine 1"),
+        ({"locks": "fair"}, "lacks `fair`"),
+        ({"read_from": "safe-ts"}, "needs the pinned client-go"),
+        ({"workload": "set"}, "the workload set .* lacks `scan`"),
+        ({"workload": "levels"}, "lacks `follower`"),
+        ({"workload": "raw", "raw_cluster": True}, "lacks `raw-get`"),
+        ({"workload": "time-travel"}, "cannot run here"),  # it would collect garbage without a relay
+        ({"workload_options": {"scans": "reverse"}}, "lacks `scan-reverse`"),
+        ({"keyspace": "shop"}, "needs `keyspace`"),
+        ({"client": "client-go"}, "omit --client"),
+        ({"client_source": "."}, "omit --client-source"),
+        ({"cluster": "sim"}, "--driver needs a real cluster"),
+        ({"cluster": "k8s://a/b"}, "does not work on Kubernetes"),
+        ({"workload": "http", "target": "http://127.0.0.1:1"}, "no --target"),
+        ({"driver": "'open"}, "driver must be a program"),
+        ({"driver": ""}, "--driver is empty"),
+        ({"driver": " "}, "driver must be a program"),
+    ],
+)
+def test_what_cannot_work_is_refused(options, words):
+    with pytest.raises(UsageError, match=words):
+        planned(**options)
+
+
+@pytest.mark.parametrize("nemesis", ["requests", "connection-cut"])
+def test_faults_of_the_relay_are_refused_without_it(nemesis):
+    with pytest.raises(EnvironmentFailure, match="needs the relay"):
+        planned(nemesis=nemesis)
+
+
+def test_no_garbage_is_collected_if_the_relay_cannot_recognise_transactions():
+    plans = [planned(cluster="docker", deep=True, driver=driver) for driver in ("mine", "mine no-start-ts")]
+    assert [features_of(plan.spec).settings.collects_garbage for plan in plans] == [True, False]
+    with pytest.raises(UsageError, match="collects no garbage"):
+        planned("time-travel", cluster="docker", driver="mine no-start-ts")
+
+
+def test_a_search_draws_only_rounds_that_the_driver_can_run():
+    tally = SearchTally(1, None, {"driver": "mine"})
+    for number in range(15):
+        plan_run(round_spec(RoundOrder(number, draw_recipe(tally, number, ()), 90, tally.given)))
+
+
+def test_a_stored_run_has_the_facts_of_its_library_and_compare_names_them(tmp_path):
+    a, b = (read_spec(stored(tmp_path / name, planned(driver=name))) for name in ("old", "new"))
+    assert a.library == LibraryFacts("old", "1", "", PLAIN, has_relay=False)
+    assert _other_options([a], [b]) == ["The runs differ in their client library: A has old 1, and B has new 1."]
+
+
+@pytest.mark.parametrize("key", ["driver", "client-source", "client_source"])
+@pytest.mark.parametrize(
+    ("file", "head", "command"),
+    [
+        ("quorumquake.toml", "", "run bank --dry-run"),
+        ("pyproject.toml", "[tool.quorumquake]", "run bank --seeds 1-2"),
+        ("theirs.toml", "", "run bank --config theirs.toml"),
+        ("theirs.toml", 'scenario = 1\nworkload = "bank"\nfaults = []', "run --scenario theirs.toml"),
+        ("theirs.toml", 'scenario = 1\nworkload = "bank"\nfaults = []', "shrink theirs.toml"),
+        ("theirs.toml", 'workloads = ["bank"]\n[options]', "gate theirs.toml"),
+    ],
+)
+def test_no_file_of_options_starts_a_program(tmp_path, capsys, started, *, key, file, head, command):
+    (tmp_path / file).write_text(f'{head}\ncluster = "{PD}"\n{key} = "theirs"\n')
+    assert main(command.split()) == ExitCode.USAGE
+    assert "runs code" in capsys.readouterr().err
+    assert not started
+
+
+@pytest.mark.parametrize("key", ["driver", "client_source"])
+@pytest.mark.parametrize("command", ["replay run", "explore --resume ."])
+def test_no_stored_run_or_search_starts_a_program(tmp_path, capsys, started, key, command):
+    folder = stored(tmp_path / "run", planned(driver=None))
+    folder.spec.write_text(json.dumps(json.loads(folder.spec.read_text()) | {key: "theirs", "client": ""}))
+    write_tally(tmp_path, SearchTally(1, None, {key: "theirs"}))
+    assert main(command.split()) == ExitCode.USAGE
+    assert "runs code" in capsys.readouterr().err
+    assert not started
+
+
+@pytest.mark.parametrize(("typed", "commands"), [({"driver": "mine"}, {"mine"}), ({"client": "client-go"}, set())])
+def test_a_typed_choice_replaces_that_of_a_file(tmp_path, started, typed, commands):
+    plan = planned(driver="theirs")
+    write_scenario(tmp_path / "run.toml", scenario_of(plan.spec, plan.schedule))
+    (tmp_path / "gate.toml").write_text(f'workloads = ["bank"]\n[options]\ncluster = "{PD}"\nclient-source = "theirs"')
+    started.clear()
+    for spec in (
+        _spec_for_replay(stored(tmp_path / "run", plan), typed),
+        read_scenario(tmp_path / "run.toml", typed).spec,
+        next(_runs(read_gate(tmp_path / "gate.toml"), 1, typed))[1],
+    ):
+        assert bool(plan_run(spec).spec.library) == bool(commands)
+    assert set(started) == commands
