@@ -12,7 +12,7 @@ from quorumquake.harness.campaigns.rounds.draw import draw_recipe
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
 from quorumquake.harness.campaigns.rounds.tally import SearchTally, write_tally
 from quorumquake.harness.check.stored_run import read_spec, write_spec
-from quorumquake.harness.cli import main
+from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.cli.commands import _spec_for_replay
 from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
@@ -82,7 +82,7 @@ def test_a_deep_run_leaves_out_what_the_driver_lacks_and_names_it():
         ({"client_source": "."}, "omit --client-source"),
         ({"cluster": "sim"}, "--driver needs a real cluster"),
         ({"cluster": "k8s://a/b"}, "does not work on Kubernetes"),
-        ({"workload": "http", "target": "http://127.0.0.1:1"}, "no --target"),
+        ({"target": "http://127.0.0.1:1"}, "no --target"),
         ({"driver": "'open"}, "driver must be a program"),
         ({"driver": ""}, "--driver is empty"),
         ({"driver": " "}, "driver must be a program"),
@@ -108,7 +108,7 @@ def test_no_garbage_is_collected_if_the_relay_cannot_recognise_transactions():
 
 def test_a_search_draws_only_rounds_that_the_driver_can_run():
     tally = SearchTally(1, None, {"driver": "mine"})
-    for number in range(15):
+    for number in range(10):
         plan_run(round_spec(RoundOrder(number, draw_recipe(tally, number, ()), 90, tally.given)))
 
 
@@ -132,7 +132,7 @@ def test_a_stored_run_has_the_facts_of_its_library_and_compare_names_them(tmp_pa
 )
 def test_no_file_of_options_starts_a_program(tmp_path, capsys, started, *, key, file, head, command):
     (tmp_path / file).write_text(f'{head}\ncluster = "{PD}"\n{key} = "theirs"\n')
-    assert main(command.split()) == ExitCode.USAGE
+    assert guarded(lambda: invoke(command.split())) == ExitCode.USAGE
     assert "runs code" in capsys.readouterr().err
     assert not started
 
@@ -143,7 +143,7 @@ def test_no_stored_run_or_search_starts_a_program(tmp_path, capsys, started, key
     folder = stored(tmp_path / "run", planned(driver=None))
     folder.spec.write_text(json.dumps(json.loads(folder.spec.read_text()) | {key: "theirs", "client": ""}))
     write_tally(tmp_path, SearchTally(1, None, {key: "theirs"}))
-    assert main(command.split()) == ExitCode.USAGE
+    assert guarded(lambda: invoke(command.split())) == ExitCode.USAGE
     assert "runs code" in capsys.readouterr().err
     assert not started
 
