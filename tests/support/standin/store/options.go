@@ -44,6 +44,7 @@ type fileOptions struct {
 		SyncWrites   *bool `toml:"sync-writes"`
 		StaleCommits int   `toml:"stale-commits"`
 		LostAnswers  int   `toml:"lost-answers"`
+		AllCommits   bool  `toml:"all-commits"`
 	}
 }
 
@@ -81,6 +82,7 @@ func readOptions() (options, error) {
 	opts.failedStarts = found.Standin.FailedStarts
 	opts.unsynced = found.Standin.SyncWrites != nil && !*found.Standin.SyncWrites
 	spoiled = commitAnswers{found.Standin.StaleCommits, found.Standin.LostAnswers}
+	allCommits = found.Standin.AllCommits
 	apiVersion = found.Storage.APIVersion
 	err := security.Use(found.Security)
 	if err != nil {

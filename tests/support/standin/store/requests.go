@@ -9,6 +9,9 @@ import (
 
 const lockWaitMs = 1000
 
+// allCommits is standin.all-commits: it allows async commit and one-phase commit, for tests with one writer at a time.
+var allCommits bool
+
 // KvPrewrite refuses async commit and one-phase commit: with those of the library, transactions are not isolated. The
 // answer has neither a min_commit_ts nor a one_pc_commit_ts, so the client commits in two phases.
 func (s store) KvPrewrite(ctx context.Context, req *kvrpcpb.PrewriteRequest) (*kvrpcpb.PrewriteResponse, error) {
@@ -17,7 +20,9 @@ func (s store) KvPrewrite(ctx context.Context, req *kvrpcpb.PrewriteRequest) (*k
 }
 
 func refuseModes(req *kvrpcpb.PrewriteRequest) {
-	req.UseAsyncCommit, req.TryOnePc, req.Secondaries = false, false, nil
+	if !allCommits {
+		req.UseAsyncCommit, req.TryOnePc, req.Secondaries = false, false, nil
+	}
 }
 
 // KvPessimisticLock waits for a lock as long as TiKV does if the client does not say how long.
