@@ -15,7 +15,7 @@ COMMANDS_BY_TASK: Final = {
     "Test TiKV": ("run", "explore", "past-bugs", "fuzz", "guarantees"),
     "Judge a release": ("gate", "compare", "known"),
     "Examine a run": ("report", "check", "replay", "shrink"),
-    "Prepare": ("doctor", "list", "new", "cluster", "hosts"),
+    "Prepare": ("doctor", "list", "new", "cluster", "hosts", "test-driver"),
     "Search the simulation": ("selftest", "soak"),
     "Other systems": ("isolation", "convert"),
 }

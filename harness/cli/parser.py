@@ -24,6 +24,7 @@ from quorumquake.harness.config.command_options import (
     ISOLATION,
     OF_TABLES,
     ONLY_IN_ROUNDS,
+    TEST_DRIVER,
 )
 from quorumquake.harness.config.option_table import DOCKER, Group
 from quorumquake.harness.config.option_types import DATABASE, SEEDS, choice, text, whole_number
@@ -50,6 +51,9 @@ DEFAULT_NAME: Final = "default"  # the name of a kept cluster, unless the user g
 _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
 _DOCTOR_CLUSTER: Final = {
     "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
+}
+_REAL_CLUSTER: Final = {
+    "cluster": replace(RUN["cluster"], help="The cluster: in Docker, or running at pd://. [default: docker]")
 }
 _CONFIG = path_option("--config", "TOML file with options.")
 _JUNIT = path_option("--junit", "Write the outcomes as JUnit XML.", Group.OUTPUT)
@@ -162,8 +166,8 @@ def explore(workload: str | None, typed: dict[str, Any]) -> ExitCode:
 @cli.command(cls=GroupedCommand)
 @click.argument("file", required=False, type=click.Path(path_type=Path))
 @takes(
+    _REAL_CLUSTER,
     {
-        "cluster": replace(RUN["cluster"], help="The cluster: in Docker, or running at pd://. [default: docker]"),
         "time-limit": replace(RUN["time-limit"], help="Time after which no program is drawn. [default: 10m]"),
         "concurrency": replace(
             RUN["concurrency"], type=whole_number(1, 64), help="Number of concurrent programs. [default: 6]"
@@ -183,6 +187,28 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
     a promise. With FILE, the program.json of a finding, it repeats that program ten times.
     """
     return _load("campaigns.fuzz.command").fuzz(file, typed, junit)
+
+
+@cli.command("test-driver", cls=GroupedCommand)
+@takes(
+    CLIENT,
+    {
+        "client": replace(
+            RUN["client"], type=choice("client-go", "client-rust"), help="Test our driver of this library."
+        )
+    },
+    _REAL_CLUSTER,
+    ACCESS,
+    {name: SERVERS[name] for name in ("version", "pd-image", "kv-image", "subnet")},
+    TEST_DRIVER,
+)
+def try_driver(typed: dict[str, Any]) -> ExitCode:
+    """Test whether a client's driver follows the protocol.
+
+    Tries each capability that the driver claims, without faults, and only on keys below qq/driver/. For each broken
+    rule it prints the request and the reply; the exit code is then 1.
+    """
+    return _load("campaigns.driver_contract.command").try_driver(typed)
 
 
 @cli.command()

@@ -1,4 +1,4 @@
-"""The options that single commands have: ``check``, ``guarantees``, ``isolation``, ``explore`` and ``fuzz``."""
+"""The options that single commands have, such as ``check``, ``explore`` and ``fuzz``."""
 
 from __future__ import annotations
 
@@ -117,6 +117,14 @@ class FuzzOptions(Output):
     )
 
 
+@dataclass(frozen=True, kw_only=True)
+class DriverTestOptions(Output):
+    """What ``quorumquake test-driver`` has besides the options of a run."""
+
+    without: tuple[str, ...] = check_option("none", NAMES, "Tests or capabilities to leave out.")
+    raw: bool = check_option(False, FLAG, "Test only the calls of RawKV, and make no transactional call.")
+
+
 GUARANTEES: Final = options_of(GuaranteeOptions)
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
@@ -129,6 +137,7 @@ FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
     for name in ("nemesis", "locks", "commit", "read-from", "staleness", "change-feed", "concurrency", "workload-opt")
 }
 FUZZ: Final = options_of(FuzzOptions)
+TEST_DRIVER: Final = options_of(DriverTestOptions)
 CHECK: Final = options_of(CheckOptions)
 HISTORY: Final = options_of(HistoryOptions)
 OF_TABLES: Final = {"columns": HISTORY["columns"]}

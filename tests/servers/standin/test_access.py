@@ -20,6 +20,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.history import History
 from tests.servers.standin.test_feed_client import find_no_feed, with_store
 from tests.support.forked import quorumquake
+from tests.support.needs import need_go, need_rust
 from tests.support.standin.certificates import Authority
 from tests.support.standin.processes import StandIn
 
@@ -75,6 +76,14 @@ def test_the_bank_runs_through_the_proxy_and_leaves_no_key(secure, access, tmp_p
     replayed = quorumquake("replay", str(folder))
     assert (replayed.returncode, f"cannot read --key {key}" in replayed.stderr) == (2, True)
     assert "is not the private key" in quorumquake("replay", str(folder), "--key", access.cert).stderr
+
+
+@pytest.mark.parametrize(("client", "need"), [("client-go", need_go), ("client-rust", need_rust)])
+def test_our_drivers_keep_the_contract(secure, access, client, need):
+    need()
+    words = ["--cluster", secure.url, *access.words(), "--without", "raw-get,raw-put"]  # the stand-in has no raw keys
+    done = quorumquake("test-driver", "--client", client, *words, timeout=1800)  # it may build
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_a_subscription_reaches_the_store(secure, access):

@@ -69,6 +69,13 @@ class ProcessGroup(asyncio.WriteTransport):
             self._unsent += data[count:]
             self._loop.add_writer(self._input, self._write_rest)
 
+    def write_eof(self) -> None:
+        """End the standard input of the command. Bytes that it has not received yet are discarded."""
+        self._loop.remove_writer(self._input)
+        null = os.open(os.devnull, os.O_WRONLY)
+        os.dup2(null, self._input, inheritable=False)  # the descriptor stays ours until ``kill``
+        os.close(null)
+
     def _write_rest(self) -> None:
         del self._unsent[: self._write_some(self._unsent)]
         if not self._unsent:
