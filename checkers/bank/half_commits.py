@@ -26,7 +26,7 @@ _WHY: Final = (
     "and still reports success. So most likely TiKV never received the missing part, and the other checkers ignore it. "
     "An application loses data in the same way: it must read back its commits, or use a client that reports the error."
 )
-_OTHERS: Final = (
+UNEXPLAINED: Final = (
     "No known defect of the client library explains this. So a promise is broken: the application received an "
     "acknowledgement for a commit that is incomplete."
 )
@@ -85,7 +85,7 @@ class HalfCommits:
         evidence = FoundAnomalies()
         if half:
             narrator = BankNarrator(history, bank_facts(history))
-            why = _WHY if blame_client(context)[1] else _OTHERS
+            why = _WHY if blame_client(context)[1] else UNEXPLAINED
             evidence.add_all(HALF_COMMIT, half, partial(_explain, narrator, why))
         verdict = judge_half_commits(evidence, context, acknowledged=acknowledged, read=read, whole=whole)
         if len(half) == 1:

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
+from quorumquake.checkers.bank.half_commits import UNEXPLAINED
 from quorumquake.checkers.client_library import CLIENT_ERRORS, CLIENT_LIBRARY, VERDICTS
 from quorumquake.checkers.known import are_allowed
 from quorumquake.checkers.library.mistakes import NotedMistake
@@ -178,7 +179,7 @@ def _without_damage(verdict: Verdict, causes: Causes, context: CheckContext, dam
 def _as_damage(anomaly: Anomaly, mistake: Mistake, cases: int) -> Anomaly:
     more = f" and {cases - 1:,} more" if cases > 1 else ""
     cause = f"the client's {mistake.kind} ({mistake.text}) can explain this anomaly{more}"
-    explanation = f"{CLIENT_DAMAGE}: {cause}: {anomaly.explanation}"
+    explanation = f"{CLIENT_DAMAGE}: {cause}: {anomaly.explanation.removesuffix(UNEXPLAINED).rstrip()}"
     return replace(anomaly, name=CLIENT_DAMAGE, explanation=explanation, rules_out=[])
 
 

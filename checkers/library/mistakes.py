@@ -69,7 +69,7 @@ class LibraryMistakes:
                 evidence.anomalies[-1] = msgspec.structs.replace(evidence.anomalies[-1], lines=list(lines))
         if not groups:
             return evidence.verdict(self.name)
-        note = f"the client {self._library} is to blame for {listed(list(evidence.counts))}"
+        note = f"the library {self._library} is to blame for {listed(list(evidence.counts))}"
         return evidence.verdict(self.name, valid=VERDICTS[context.client_anomalies], note=note)
 
     def _explain(self, history: History, group: Sequence[NotedMistake]) -> Explained:
