@@ -8,6 +8,7 @@ from typing import Any, Final, TypeVar
 
 from quorumquake.cluster.api import CommitMode, ReadSource, errors
 from quorumquake.cluster.api.layer import Layer
+from quorumquake.cluster.api.requests import DONE_TO_REQUESTS
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.tikv.clients.driver.store import DriverFailed
 from quorumquake.cluster.tikv.clients.wire.audit import Answers, Value, WrongWrite, find_wrong_writes, quoted
@@ -17,7 +18,7 @@ from quorumquake.harness.core.op import CLIENT_SAID
 
 T = TypeVar("T")
 
-_ENOUGH_TRIES: Final = 3  # a call that ran out of time must have met a lock this often, or it had no fair chance
+_ENOUGH_TRIES: Final = 3  # a call that was cut short must have met a lock this often, or it had no fair chance
 # A call with one of these errors has failed for another reason than a lock.
 _NOT_BY_LOCK: Final = (errors.WriteConflict, errors.KeyExists, errors.RolledBack, errors.LostValue, DriverFailed)
 
@@ -28,7 +29,8 @@ def _note_expired_lock(error: BaseException, report: WireReport) -> None:
     if lock is None or isinstance(error, _NOT_BY_LOCK):
         return
     gave_up = isinstance(error, errors.Aborted) and not isinstance(error, errors.Unavailable)
-    if lock.times >= _ENOUGH_TRIES or (gave_up and not COMMIT_DEADLINE.get()):
+    was_stopped = COMMIT_DEADLINE.get() or any(each.fault == "abandoned" for each in DONE_TO_REQUESTS.get([]))
+    if lock.times >= (1 if gave_up and not was_stopped else _ENOUGH_TRIES):
         text = (
             f"the library failed at the lock of transaction {lock.start_ts} on key {quoted(lock.key)}, which had "
             f"expired {lock.expired_ms:,} ms before, although the stores answered all its requests"
