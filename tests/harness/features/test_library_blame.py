@@ -126,7 +126,7 @@ class TearsOnStaleStore(Tears, saboteurs.AnswersFromThePast):
     """The library tears transactions, and the store has a bug too."""
 
 
-@pytest.mark.parametrize("workload", ["bank", "append"])
+@pytest.mark.parametrize("workload", ["bank", pytest.param("append", marks=pytest.mark.long)])
 def test_mistakes_do_not_hide_a_bug_of_tikv(workload):
     results = judged(*record(workload, TearsOnStaleStore(most=10**6), [STUCK, CRASH]))
     assert headline(results).endswith("TiKV is to blame")
