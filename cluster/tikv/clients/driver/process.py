@@ -81,7 +81,8 @@ class DriverProcess(Framed):
         self.hello: Hello | None = None
         self.failure: Failure | None = None
         self.has_ended = False
-        self._starting = self._loop.create_task(self._start(command, prepare, log))
+        self._supervising = self._loop.create_task(self._supervise(command, prepare, log))
+        self._supervising.add_done_callback(lambda _: self.close())  # the end of ``asyncio.run`` cancels it
 
     @property
     def pid(self) -> int:
@@ -109,12 +110,11 @@ class DriverProcess(Framed):
     def close(self) -> None:
         """Kill the driver and its children, and end all requests. That is no failure."""
         if not self.has_ended:
-            self._starting.cancel()
             if self._group is not None:
                 self._group.kill()
             self._end("the driver was closed")
 
-    async def _start(
+    async def _supervise(
         self, command: Sequence[str], prepare: Callable[[], Awaitable[HelloRequest]], log: BinaryIO | None
     ) -> None:
         try:
@@ -129,7 +129,9 @@ class DriverProcess(Framed):
             self._report(Failure("crash", f"the driver cannot be started: {error.strerror}"))
             return
         self._group.write(frame(_encode([self._greeting])))
-        self._loop.call_later(TICK_MS / 1000, self._tick, self._group)
+        while not self.has_ended:
+            await asyncio.sleep(TICK_MS / 1000)
+            self._tick(self._group)
 
     # Replies.
 
@@ -180,8 +182,6 @@ class DriverProcess(Framed):
 
     def _tick(self, group: ProcessGroup) -> None:
         """Detect a driver that has exited, or is late with a reply."""
-        if self.has_ended:
-            return
         self._clock_ms += TICK_MS
         has_exited = group.has_exited()
         group.read_output()  # a reply that we have not read yet is neither late nor lost
@@ -190,8 +190,6 @@ class DriverProcess(Framed):
         elif late := self._find_overdue():
             limits = f"its `timeout_ms` of {late.timeout_ms} and {GRACE_MS / 1000:g} s more"
             self._fail("hang", f"did not reply to `{late.op}` within {limits}")
-        else:
-            self._loop.call_later(TICK_MS / 1000, self._tick, group)
 
     def _find_overdue(self) -> Request | None:
         if self._greeting is not None:
@@ -219,6 +217,8 @@ class DriverProcess(Framed):
         self.has_ended = True
         self._end_reason = reason
         self._transport = None
+        if not self._supervising.done():  # otherwise asyncio would not log its error
+            self._supervising.cancel()
         self._is_greeted_or_ended.set()
         waiting, self._waiting = self._waiting, {}
         for _, future, _ in waiting.values():
