@@ -110,6 +110,7 @@ def fork(main: Callable[[], object], close: socket.socket) -> int:
     try:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches both processes; the parent ends this one
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it stayed ignored, its children would seem to exit with 0
         die_with_parent(parent)
         close.close()
         main()

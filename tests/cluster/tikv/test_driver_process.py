@@ -5,12 +5,14 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit, WriteConflict
 from quorumquake.cluster.tikv.clients.driver import process, store
 from quorumquake.cluster.tikv.clients.driver.process import ask_hello
+from quorumquake.cluster.tikv.clients.driver.protocol import Reply
 from quorumquake.cluster.tikv.clients.driver.store import DriverFailed, DriverStores
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.support.processes import ends_within
@@ -167,3 +169,21 @@ def test_hello_also_works_inside_an_event_loop():
 def test_a_bad_hello_is_explained(command, message):
     with pytest.raises(EnvironmentFailure, match=message):
         ask_hello(command)
+
+
+@pytest.mark.parametrize(
+    ("call", "pairs", "fields", "reply", "found"),
+    [
+        ("get", [(b"k", None)], {"keys": [b"k"]}, {"values": [None]}, [(b"k", None)]),
+        ("put", [(b"k", b"1")], {"keys": [b"k"], "values": [b"1"]}, {}, []),
+        ("scan", [(b"a", None), (b"z", None)], {"end": b"z"}, {"keys": [b"k"], "values": [b"1"]}, [(b"k", b"1")]),
+        ("cas", [(b"k", None), (b"k", b"2")], {"expected": None, "values": [b"2"]}, {"swapped": True}, []),
+        ("cas", [(b"k", b"1"), (b"k", b"2")], {"expected": b"1"}, {"values": [None]}, [(b"k", None)]),
+    ],
+)
+def test_raw_calls_become_requests(stores, call, pairs, fields, reply, found):
+    client = store.DriverRawStore(stores, lambda: None)
+    with mock.patch.object(client, "ask", mock.AsyncMock(return_value=Reply(1, **reply))) as ask:
+        assert asyncio.run(client.raw(call, pairs)).pairs == found
+    assert ask.call_args.args == (f"raw-{call}",)
+    assert fields.items() <= ask.call_args.kwargs.items()

@@ -243,7 +243,7 @@ func TestClosingEndsTheFeedAtTheStore(t *testing.T) {
 		select {
 		case <-f.ended:
 		case <-time.After(20 * time.Second):
-			t.Fatalf("the stream is open after the operation %d", op)
+			t.Fatalf("the stream is open after the operation %s", op)
 		}
 	}
 }
