@@ -14,8 +14,8 @@ ROOT = Path(__file__).parents[2]
 PACKAGES = ("harness", "workloads", "nemesis", "checkers", "cluster", "examples")
 
 # Other terms with a hyphen in ``checkers/``. A new one belongs here, a new anomaly into the table.
-TERMS = {"batch-get", "client-kill", "insufficient-funds", "lock-timeout", "old-snapshot", "one-phase", "own-order",
-         "reverse-scan", "safe-ts", "tikv-client", "two-phase"}  # fmt: skip
+TERMS = {"batch-get", "client-go", "client-kill", "insufficient-funds", "lock-timeout", "old-snapshot", "one-phase",
+         "own-order", "reverse-scan", "safe-ts", "tikv-client", "two-phase"}  # fmt: skip
 
 
 def texts(node):
