@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
@@ -15,9 +14,8 @@ import (
 // wire stands between the driver of another library and the cluster. It injects the faults of single requests, and
 // tells the harness what the library has really sent and received (cluster/tikv/clients/wire).
 type wire struct {
-	fronts      relay.Fronts
-	book        *ledger
-	hasNoFaults atomic.Bool // the driver injects them by itself
+	fronts relay.Fronts
+	book   *ledger
 }
 
 var theWire = newWire()
@@ -40,7 +38,6 @@ type question struct {
 	isWrite      bool   // of a raw call
 	keys, values [][]byte
 	linger       time.Duration
-	hasNoFaults  bool
 }
 
 func decodeQuestion(data []byte) (question, error) {
@@ -60,7 +57,7 @@ func decodeQuestion(data []byte) (question, error) {
 	}
 	q := question{
 		ts: number("ts"), commitTS: number("commit_ts"), since: number("since"), isWrite: given["call"] == "write",
-		keys: list("keys"), values: list("values"), hasNoFaults: given["no_faults"] == true,
+		keys: list("keys"), values: list("values"),
 		linger: time.Duration(number("linger_ms")) * time.Millisecond,
 	}
 	q.ask, _ = given["ask"].(string)
@@ -93,7 +90,6 @@ func (w *wire) answer(q question, members []string) (*wireReport, error) {
 	switch q.ask {
 	case "open":
 		l.linger = q.linger
-		w.hasNoFaults.Store(q.hasNoFaults)
 		for _, member := range members {
 			address, err := w.fronts.AddressFor(member)
 			if err != nil {

@@ -144,10 +144,7 @@ func (w *wire) pass(ctx context.Context, store string, body relay.Message, call 
 	if e == nil {
 		return nil, errEnded
 	}
-	var sender tikv.Client = &lastHop{book: w.book, call: call, exchange: e}
-	if !w.hasNoFaults.Load() {
-		sender = &faultyClient{Client: sender}
-	}
+	sender := &faultyClient{Client: &lastHop{book: w.book, call: call, exchange: e}}
 	resp, err := sender.SendRequest(interceptor.WithRPCInterceptor(ctx, e.faults), store, req, 0)
 	w.book.deliver(e, req, resp, err)
 	if errors.Is(err, errNoAnswer) {

@@ -45,7 +45,8 @@ func (s *batchingStore) BatchCommands(stream tikvpb.Tikv_BatchCommandsServer) er
 		for _, each := range batch.Requests {
 			answer := &tikvpb.BatchCommandsResponse_Response{}
 			if read := each.GetBatchGet(); read != nil {
-				answer.Cmd = &tikvpb.BatchCommandsResponse_Response_BatchGet{BatchGet: surely(s.KvBatchGet(stream.Context(), read))}
+				found := surely(s.KvBatchGet(stream.Context(), read))
+				answer.Cmd = &tikvpb.BatchCommandsResponse_Response_BatchGet{BatchGet: found}
 			}
 			answers.Responses = append(answers.Responses, answer)
 		}

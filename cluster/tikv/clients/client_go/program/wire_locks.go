@@ -48,7 +48,7 @@ func (l *ledger) judgeLocking(t *record, r *kvrpcpb.PessimisticLockRequest, a *k
 			state := t.key(found.key)
 			switch isHeld := t.holds(found.key, r.ForUpdateTs); {
 			case isHeld && !bytes.Equal(state.lockedValue, found.value):
-				l.blame(t, "lost-lock", "locked %q again, which hid that it had changed since the first lock", t.plain(found.key))
+				l.blame(t, "lost-lock", "locked %q again, which hid a change since the first lock", t.plain(found.key))
 			case !isHeld && r.ReturnValues && r.ForUpdateTs > state.lockedTS:
 				state.lockedTS, state.lockedValue = r.ForUpdateTs, found.value
 			}
@@ -78,7 +78,7 @@ type obstacles struct {
 type obstacle struct {
 	lock  *kvrpcpb.LockInfo
 	since moment
-	times int
+	times int // that it was met after it had expired
 }
 
 func keyErrors(resp *tikvrpc.Response) (failures []*kvrpcpb.KeyError) {
@@ -140,7 +140,21 @@ func (l *ledger) meet(t *record, lock *kvrpcpb.LockInfo) {
 		t.met[key] = &obstacle{since: l.now}
 	}
 	t.met[key].lock = lock
-	t.met[key].times++
+	if owner.expiredMS(lock, t.ts) > 0 {
+		t.met[key].times++
+	}
+}
+
+// expiredMS returns for how long a lock of this transaction has been expired, by the library's own timestamps.
+func (t *record) expiredMS(lock *kvrpcpb.LockInfo, callerTS uint64) int64 {
+	now := t.checkedTS
+	if lock.LockType != kvrpcpb.Op_PessimisticLock { // a library may wait for a pessimistic lock without a check
+		now = max(now, callerTS)
+	}
+	if now >= math.MaxInt64 {
+		return 0
+	}
+	return oracle.ExtractPhysical(now) - oracle.ExtractPhysical(t.ts) - int64(max(lock.LockTtl, t.lifetimeMS))
 }
 
 // expiredLock describes a lock that had expired by the library's own timestamps, and that it left in the way of a
@@ -150,16 +164,14 @@ func (l *ledger) expiredLock(t *record, since moment) wireFields {
 		lock, owner := met.lock, l.recordOf(met.lock.LockVersion)
 		isAnswered := t.pending+owner.pending == 0 && t.troubleAt <= since && owner.troubleAt < met.since &&
 			l.pd.hasAnsweredAll(met.since)
-		now := max(owner.checkedTS, t.ts)
 		kind := "two-phase"
 		if lock.LockType == kvrpcpb.Op_PessimisticLock {
-			kind, now = "pessimistic", owner.checkedTS // a library may wait for such a lock without a check
+			kind = "pessimistic"
 		} else if lock.UseAsyncCommit {
 			kind = "async"
 		}
-		age := oracle.ExtractPhysical(now) - oracle.ExtractPhysical(owner.ts)
-		expiredMS := age - int64(max(lock.LockTtl, owner.lifetimeMS))
-		if isAnswered && met.since > since && owner.resolvedAt < met.since && expiredMS > 0 && now < math.MaxInt64 {
+		expiredMS := owner.expiredMS(lock, t.ts)
+		if isAnswered && met.since > since && owner.resolvedAt < met.since && expiredMS > 0 {
 			return wireFields{
 				"key": t.plain(lock.Key), "primary": t.plain(lock.PrimaryLock), "start_ts": owner.ts, "kind": kind,
 				"expired_ms": expiredMS, "times": met.times,

@@ -195,7 +195,8 @@ func (l *ledger) judgeKeyLists(t *record) {
 		}
 		written++
 		if isAsync && listed[key] != makesLock(state.mutation) {
-			l.blame(t, "wrong-prewrite", "listed other keys for an async commit than it locked, such as %q", t.plain([]byte(key)))
+			l.blame(t, "wrong-prewrite",
+				"listed other keys for an async commit than it locked, such as %q", t.plain([]byte(key)))
 		}
 	}
 	for _, e := range t.attempts {
@@ -217,6 +218,7 @@ func (l *ledger) judgeSuccess(t *record, said uint64) {
 	case !slices.Contains(proven, said):
 		l.blame(t, "wrong-commit-ts", "reported the commit_ts %d, but the stores had confirmed %d", said, proven[0])
 	case t.hasSentCommit && t.asyncTS() == 0 && t.mayCommit(isSentOnePhase):
-		l.blame(t, "repeated-prewrite", "repeated an unanswered one-phase commit in two phases, so %d may be too high", said)
+		l.blame(t, "repeated-prewrite",
+			"repeated an unanswered one-phase commit in two phases, so %d may be too high", said)
 	}
 }

@@ -31,7 +31,7 @@ type dialogue struct {
 
 func newDialogue() *dialogue {
 	d := &dialogue{wire: newWire()}
-	d.since = d.report(question{ask: "open", linger: time.Minute, hasNoFaults: true})["mark"].(moment)
+	d.since = d.report(question{ask: "open", linger: time.Minute})["mark"].(moment)
 	d.grant(ownTS)
 	return d
 }
@@ -92,7 +92,8 @@ func lockOn(key string, lifetimeMS uint64) *pb.KeyError {
 }
 
 func (d *dialogue) checkStatus(answer relay.Message) {
-	d.say(&pb.CheckTxnStatusRequest{PrimaryKey: []byte("a"), LockTs: otherTS, CallerStartTs: ownTS, CurrentTs: ownTS}, answer)
+	check := &pb.CheckTxnStatusRequest{PrimaryKey: []byte("a"), LockTs: otherTS, CallerStartTs: ownTS, CurrentTs: ownTS}
+	d.say(check, answer)
 }
 
 func expectText(t *testing.T, got any, want string) {
@@ -137,7 +138,6 @@ func TestRelayedCommitsAreOnlyDelayedLostOrLateAndAlwaysCount(t *testing.T) {
 		kinds := map[string]bool{}
 		for range 300 {
 			d := newDialogue()
-			d.hasNoFaults.Store(false)
 			prewrite := asyncPrewrite("a", "")
 			prewrite.LockTtl = 3000
 			go d.say(prewrite, &pb.PrewriteResponse{MinCommitTs: ownTS + 1})
