@@ -133,7 +133,7 @@ func TestTheWireEnforcesTheBoundButLetsLocksBeRemoved(t *testing.T) {
 
 func TestRelayedCommitsAreOnlyDelayedLostOrLateAndAlwaysCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		faults.disturb(t.Context(), &request{ts: 1}, &reply{})
+		faults.disturb(t.Context(), &request{seed: 1}, &reply{})
 		defer faults.disturb(t.Context(), &request{}, &reply{})
 		kinds := map[string]bool{}
 		for range 300 {
