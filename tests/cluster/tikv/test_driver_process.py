@@ -181,8 +181,8 @@ def test_a_bad_hello_is_explained(command, message):
         ("cas", [(b"k", b"1"), (b"k", b"2")], {"expected": b"1"}, {"values": [None]}, [(b"k", None)]),
     ],
 )
-def test_raw_calls_become_requests(stores, call, pairs, fields, reply, found):
-    client = store.DriverRawStore(stores, lambda: None)
+def test_raw_calls_become_requests(call, pairs, fields, reply, found):
+    client = store.DriverRawStore(DriverStores([], []), lambda: None)
     with mock.patch.object(client, "ask", mock.AsyncMock(return_value=Reply(1, **reply))) as ask:
         assert asyncio.run(client.raw(call, pairs)).pairs == found
     assert ask.call_args.args == (f"raw-{call}",)

@@ -9,6 +9,7 @@ import signal
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import GenericAlias
 from typing import BinaryIO, Final, Literal, NamedTuple
 
 import msgspec
@@ -69,7 +70,7 @@ class DriverProcess(Framed):
         on_failure: Callable[[Failure], object] = lambda _: None,
         replies: type[Reply] = Reply,
     ) -> None:
-        super().__init__(_encode, msgspec.msgpack.Decoder(list[replies]).decode, self._pass_on)
+        super().__init__(_encode, msgspec.msgpack.Decoder(GenericAlias(list, replies)).decode, self._pass_on)
         self._on_failure = on_failure
         self._group: ProcessGroup | None = None
         self._waiting: dict[int, tuple[Request, asyncio.Future[Reply], int]] = {}  # with ``_clock_ms`` at the call

@@ -30,6 +30,9 @@ type server struct {
 	txns      map[uint64]*txn
 }
 
+// operation carries out a request, and fills in its reply.
+type operation func(context.Context, *request, *reply) error
+
 // ofConnection has the operations that need a connection, but no transaction.
 var ofConnection = map[string]func(context.Context, *txnkv.Client, *request, *reply) error{
 	opTimestamp: timestamp, opCollectGarbage: collectGarbage, opCountOldVersions: countOldVersions, opCompact: compact,
@@ -83,13 +86,13 @@ func (s *server) start(r *request) {
 		go s.answer(background, r, refuse)
 	case r.op == opCommit: // the last request of a transaction; nothing stops it but its time limit
 		delete(s.txns, r.txn)
-		go s.answer(background, r, t.commit)
+		go s.answer(background, r, t.inOrder(t.commit))
 	case r.op == opRollback:
 		delete(s.txns, r.txn)
 		t.giveUp()
-		go s.answer(background, r, t.rollback)
+		go s.answer(background, r, t.inOrder(t.rollback))
 	default:
-		go s.answer(t.ctx, r, t.carryOut)
+		go s.answer(t.ctx, r, t.inOrder(t.carryOut))
 	}
 }
 
@@ -99,7 +102,7 @@ func refuse(_ context.Context, r *request, _ *reply) error {
 
 // answer calls `work` with the time limit of the request, and sends its reply if one is wanted. Not everything in
 // client-go heeds a time limit, so it leaves work behind that takes too long.
-func (s *server) answer(parent context.Context, r *request, work func(context.Context, *request, *reply) error) {
+func (s *server) answer(parent context.Context, r *request, work operation) {
 	ctx, cancel := context.WithTimeout(parent, time.Duration(r.timeout)*time.Millisecond)
 	defer cancel()
 	done := make(chan *reply, 2)

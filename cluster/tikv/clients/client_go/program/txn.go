@@ -22,6 +22,7 @@ type txn struct {
 	ctx         context.Context    // of its reads and locks
 	giveUp      context.CancelFunc // cancels them
 	turn        sync.Mutex         // held by the request that is carried out: client-go's transactions serve one at a time
+	latest      chan struct{}      // is closed when the latest request is done; only server.start uses it
 	failure     error              // of begin, for the requests that follow
 	flags       int
 	forUpdateTS uint64
@@ -33,6 +34,19 @@ func newTxn(c *client) *txn {
 	t := &txn{client: c, locked: map[string][]byte{}}
 	t.ctx, t.giveUp = context.WithCancel(context.Background())
 	return t
+}
+
+// inOrder lets `work` wait for the requests that arrived before it. Goroutines would get `turn` in any order.
+func (t *txn) inOrder(work operation) operation {
+	previous, done := t.latest, make(chan struct{})
+	t.latest = done
+	return func(ctx context.Context, r *request, answer *reply) error {
+		defer close(done)
+		if previous != nil {
+			<-previous
+		}
+		return work(ctx, r, answer)
+	}
 }
 
 // begin takes the start_ts. Its caller has locked `turn`.
