@@ -73,7 +73,7 @@ def contract_text(result: ContractResult) -> str:
             if text:
                 page.entry(f"  {name}", text)
         for number, line in enumerate(each.last_lines):
-            page.entry("" if number else "  stderr", line)
+            page.entry("" if number else "  stderr", line.expandtabs(2))
     page.blank()
     if result.failure:
         page.entry("cluster", result.failure)

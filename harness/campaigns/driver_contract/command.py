@@ -43,10 +43,10 @@ def try_driver(typed: Mapping[str, Any]) -> ExitCode:
     """
     options = DriverTestOptions(**fields_of(TEST_DRIVER, typed))
     require_names("test", options.without, [test.name for test in TESTS])
-    given = {"cluster": "docker", "client": "", **typed}
+    given: dict[str, Any] = {"cluster": "docker", "client": "", "nemesis": (), **typed}
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("test-driver needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
-    spec = RunSpec(workload="raw" if options.raw else "test-driver", **run_fields(given, {}) | {"nemesis": ()})
+    spec = RunSpec(workload="raw" if options.raw else "test-driver", **run_fields(given, {}))
 
     suite = ContractSuite(_driver_command(spec), _excluded(spec, options))
     result = suite.result
