@@ -66,6 +66,7 @@ def test_a_sound_driver_passes_all_tests_and_sees_only_keys_with_the_prefix():
     assert set(result.passed) == {"hello", "lazy-connection", *(test.name for test in TESTS)}
 
 
+@pytest.mark.long
 def test_all_that_was_not_tested_is_named():
     result = run_all(driver(" snapshot lock", " snapshots lock"), pessimistic="--without")
     assert result.not_claimed == ["snapshot", "tls", "keyspace"]
@@ -160,6 +161,7 @@ def no_cluster():
         yield ["test-driver", "--cluster", f"pd://127.0.0.1:{closed.getsockname()[1]}"]
 
 
+@pytest.mark.long
 def test_an_unreachable_cluster_is_not_the_fault_of_the_driver(no_cluster, capsys):
     assert invoke([*no_cluster, "--driver", shlex.join(driver()), "--format", "json"]) == ExitCode.ENVIRONMENT
     result = json.loads(capsys.readouterr().out)
@@ -167,6 +169,7 @@ def test_an_unreachable_cluster_is_not_the_fault_of_the_driver(no_cluster, capsy
     assert "PD" in result["failure"]
 
 
+@pytest.mark.long
 def test_a_program_that_is_no_driver_fails_without_a_cluster(no_cluster):
     assert invoke([*no_cluster, "--driver", "true"]) == ExitCode.ANOMALY
 
@@ -182,6 +185,7 @@ def test_a_program_that_is_no_driver_fails_without_a_cluster(no_cluster):
         (["--driver", shlex.join(driver()), "--keyspace", "pay"], "`keyspace`"),
     ],
 )
+@pytest.mark.long
 def test_wrong_options_are_refused(no_cluster, words, named):
     with pytest.raises(UsageError, match=named):
         invoke([*no_cluster, *words])
