@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from quorumquake.checkers.bank.half_commits import UNEXPLAINED
 from quorumquake.checkers.client_library import CLIENT_ERRORS, CLIENT_LIBRARY, VERDICTS
 from quorumquake.checkers.known import are_allowed
-from quorumquake.checkers.library.mistakes import NotedMistake
+from quorumquake.checkers.library.mistakes import RELAY, NotedMistake
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.mistakes import UNWATCHED, Mistake
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, READ, READBACK, STALE_READ, transactions_in
@@ -28,6 +28,7 @@ from quorumquake.harness.history.history import History
 
 CLIENT_DAMAGE: Final = "client-damage"  # the name of an anomaly that the library can have caused
 EXCUSED: Final = "the client's mistakes can explain its anomalies, which may hide others"
+_KILLED: Final = "a client ended during a transaction, and what the relay had seen of it is lost"
 
 # No write of the workload can cause these.
 _NEVER_OF_CLIENT: Final = frozenset(
@@ -96,13 +97,19 @@ class Causes:
                 return mistake
         if not self._untold.isdisjoint(anomaly.ops):  # a killed client may have made the same mistake, without a note
             return self._causes[0].mistake
-        names_writers = not _NAME_WRITERS.isdisjoint((checker, anomaly.name))
-        # The time of an anomaly of the feed is only approximate.
-        end_ns = anomaly.end_ns if anomaly.start_ns != anomaly.end_ns else None
+        names_writers = _names_writers(checker, anomaly)
         for mistake, _, since_ns in self._causes:
-            if (mistake.harm == "corrupt" or not names_writers) and (end_ns is None or since_ns <= end_ns):
+            if (mistake.harm == "corrupt" or not names_writers) and _may_follow(anomaly, since_ns):
                 return mistake
         return None
+
+    def may_lack_note(self, checker: str, anomaly: Anomaly) -> bool:
+        """Return whether an anomaly can come from a transaction whose client was killed before it noted a mistake."""
+        if anomaly.name in (*_NEVER_OF_CLIENT, _SLOW_RECOVERY) or not self._untold:
+            return False
+        if _names_writers(checker, anomaly):
+            return not self._untold.isdisjoint(anomaly.ops)
+        return _may_follow(anomaly, int(self._history.time[min(self._untold)]))
 
     def _obstacle(self, anomaly: Anomaly) -> Mistake | None:
         """Return a mistake that made an operation fail after the last fault, if the anomaly is about operations."""
@@ -112,6 +119,15 @@ class Causes:
         healed = max((fault.end_ns for fault in faults_of(history) if fault.verified), default=0)
         later = (mistake for invoked, mistake in self._noted if history.time[history.pair[invoked]] >= healed)
         return next((each for each in later if each.name != UNWATCHED and each.harm == "none"), None)
+
+
+def _names_writers(checker: str, anomaly: Anomaly) -> bool:
+    return not _NAME_WRITERS.isdisjoint((checker, anomaly.name))
+
+
+def _may_follow(anomaly: Anomaly, time_ns: int) -> bool:
+    """Return whether an anomaly may have ended after this time. One of the feed has only an approximate instant."""
+    return anomaly.end_ns is None or anomaly.start_ns == anomaly.end_ns or time_ns <= anomaly.end_ns
 
 
 def _writers(history: History) -> tuple[dict[int, set[int]], set[int]]:
@@ -144,10 +160,14 @@ def is_only_of_cluster(results: Results) -> bool:
 def shift_blame(verdicts: Sequence[Verdict], causes: Causes, context: CheckContext) -> list[Verdict]:
     """Return the verdicts with each anomaly that the library can have caused moved to the verdict on the library.
 
-    A checker that has no other anomaly becomes unknown.
+    A checker that has no other anomaly becomes unknown. If a killed client can have caused all remaining anomalies,
+    the verdict on the relay says so.
     """
     damage: list[Anomaly] = []
     judged = [_without_damage(each, causes, context, damage) if blames_cluster(each) else each for each in verdicts]
+    left = [(verdict.checker, anomaly) for verdict in filter(blames_cluster, judged) for anomaly in verdict.anomalies]
+    if left and all(causes.may_lack_note(*each) for each in left):
+        judged = [replace(each, assumed=[*each.assumed, _KILLED]) if each.checker == RELAY else each for each in judged]
     return [_with_damage(each, damage, context) if each.checker == CLIENT_LIBRARY else each for each in judged]
 
 

@@ -150,6 +150,16 @@ def test_the_origin_is_undecided_if_no_relay_saw_the_requests(has_relay):
     assert ("reads were not checked" in text_of(results, history)) != has_relay
 
 
+def test_the_origin_is_undecided_if_a_killed_client_has_torn_its_transaction():
+    spec, history = record("bank", Tears(most=1))
+    ops = list(history.ops())
+    at = next(op.index for op in ops if CLIENT_MISTAKES in (op.ext or {}))
+    killed = ops[at].replace(type="info", error="client-killed", ext=None)
+    later = [op.replace(process=999) if op.process == killed.process else op for op in ops[at + 1 :]]
+    results = judged(spec, History.from_ops([*ops[:at], killed, *later], check_of(spec).workload.encoder()))
+    assert headline(results).endswith("origin undecided")
+
+
 def test_mistakes_are_grouped_and_show_the_last_lines(clumsy):
     results = judged(*clumsy)
     assert (results.valid, results.counts()) == ("unknown", {"unresolved-lock": 1, "driver-failure": 1})

@@ -25,6 +25,7 @@ _OF_READS: Final = ("stale-start", "ignored-lock")
 _HARMS: Final[dict[str, Harm]] = {  # any other breach counts as corrupt
     **dict.fromkeys(_OF_READS, "none"),
     "unsafe-rollback": "undone",
+    "unfounded-rollback": "undone",
     "success-without-commit": "torn",
     "commit-without-prewrite": "torn",
     "secondary-before-primary": "torn",
@@ -60,8 +61,7 @@ class Breach(msgspec.Struct):
 
     def as_mistake(self) -> Mistake:
         """Return the breach as a note of an operation."""
-        is_rollback = self.kind == "unfounded-resolve" and "as rolled back" in self.text
-        harm = "undone" if is_rollback else _HARMS.get(self.kind, "corrupt")
+        harm = _HARMS.get(self.kind, "corrupt")
         return Mistake(PROTOCOL_BREACH, self.kind, f"{self.text}, in transaction {self.start_ts}", harm, self.start_ts)
 
 

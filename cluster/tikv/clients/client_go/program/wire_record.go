@@ -30,7 +30,6 @@ type record struct {
 	asyncKeys            [][]byte    // the primary of an async commit, and the secondaries that it lists
 	attempts             []*exchange // its prewrites and commits
 	isPipelined          bool
-	isCausal             bool // an async or one-phase prewrite had no new timestamp of PD as its min_commit_ts
 	hasSentCommit        bool
 	rollsBack            bool
 	rollsSecondariesBack bool // in a request without the primary

@@ -88,7 +88,7 @@ func (l *ledger) reportEnd(q question, r *wireReport) {
 	if q.outcome == "committed" {
 		l.judgeSuccess(t, q.commitTS)
 	}
-	r.fields["may_commit"], r.fields["causal_only"] = !t.isSealed, t.isCausal
+	r.fields["may_commit"] = !t.isSealed
 	r.fields["commit_ts"], r.fields["mode"] = t.committedAs(q.commitTS)
 	for _, key := range slices.Sorted(maps.Keys(t.keys)) {
 		state := t.keys[key]

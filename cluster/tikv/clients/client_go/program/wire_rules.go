@@ -44,9 +44,6 @@ func (l *ledger) noteMutations(t *record, req *tikvrpc.Request) {
 		if r.UseAsyncCommit && hasKey(requestInfo(req).Keys, primary) {
 			t.asyncKeys = named
 		}
-		if (r.UseAsyncCommit || r.TryOnePc) && r.MinCommitTs <= max(t.ts, r.ForUpdateTs)+1 {
-			t.isCausal = true
-		}
 	default:
 		return
 	}
@@ -157,7 +154,7 @@ func (l *ledger) judgeResolve(t *record, commitTS uint64) {
 	case commitTS == 0 && t.isPipelined: // such a transaction rolls itself back in this way
 		t.rollsSecondariesBack = true
 	case commitTS == 0 && !t.isRolledBack:
-		l.blame(t, "unfounded-resolve", "resolved locks as rolled back, but no store had said that their transaction was")
+		l.blame(t, "unfounded-rollback", "resolved locks as rolled back, but no store had said that their transaction was")
 	}
 }
 

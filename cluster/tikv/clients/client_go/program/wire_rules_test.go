@@ -106,8 +106,8 @@ func TestRulesOfResolvers(t *testing.T) {
 	committed := statusIs(answer{CommitVersion: laterTS})
 	expectBreach(t, "", committed, resolvesAt(laterTS))
 	expectBreach(t, "", committed, statusIs(answer{Action: pb.Action_TTLExpireRollback}), resolvesAt(0)) // a faulty store
-	expectBreach(t, "unfounded-resolve", committed, resolvesAt(0))
-	expectBreach(t, "unfounded-resolve", statusIs(answer{Action: pb.Action_TTLExpirePessimisticRollback}), resolvesAt(0))
+	expectBreach(t, "unfounded-rollback", committed, resolvesAt(0))
+	expectBreach(t, "unfounded-rollback", statusIs(answer{Action: pb.Action_TTLExpirePessimisticRollback}), resolvesAt(0))
 
 	primary := &pb.LockInfo{UseAsyncCommit: true, Secondaries: letters("b"), MinCommitTs: laterTS}
 	async := statusIs(answer{LockTtl: 1, LockInfo: primary})
