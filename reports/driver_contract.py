@@ -82,7 +82,7 @@ def contract_text(result: ContractResult) -> str:
         names = [name for name, why in result.left_out.items() if why == reason]
         page.entry("left out", f"{', '.join(names)} ({reason})")
     if result.not_claimed:
-        page.entry("it lacks", ", ".join(result.not_claimed))
+        page.entry("optional", f"not offered: {', '.join(result.not_claimed)}")
     return page.text().rstrip("\n")
 
 
