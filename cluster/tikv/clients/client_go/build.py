@@ -73,9 +73,11 @@ def build_against(checkout: Checkout, say: Say = lambda _: None) -> Path:
 
 
 def _copy_program(folder: Path, checkout: Checkout) -> None:
-    """Copy the program's source into a folder, and add the checksums of the modules that the checkout needs."""
+    """Copy the source that suits a checkout into a folder, and add the checksums of the checkout's modules."""
     shutil.rmtree(folder, ignore_errors=True)
     shutil.copytree(CLIENT.sources, folder, copy_function=shutil.copyfile)
+    if not any(b"func SetDefaultRequestOrigin(" in file.read_bytes() for file in checkout.folder.glob("tikvrpc/*.go")):
+        (folder / "origin.go").unlink()
     if (checksums := checkout.folder / "go.sum").exists():
         with (folder / "go.sum").open("ab") as file:
             file.write(checksums.read_bytes())

@@ -10,6 +10,8 @@ import (
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/client-go/v2/txnkv/transaction"
 	"github.com/tikv/client-go/v2/txnkv/txnsnapshot"
+
+	"quorumquake.invalid/client-go/steps"
 )
 
 const maxScanBatch = 1024 // keys that one request of a scan may return
@@ -64,7 +66,7 @@ func (s *reader) get(ctx context.Context, keys [][]byte) ([][]byte, error) {
 		if err != nil && !tikverr.IsErrNotFound(err) {
 			return nil, err
 		}
-		values[i] = entry.Value
+		values[i] = steps.ValueOf(entry)
 	}
 	return values, nil
 }
@@ -77,7 +79,7 @@ func (s *reader) batchGet(ctx context.Context, keys [][]byte) ([][]byte, error) 
 	found, err := batchGet(ctx, keys)
 	values := make([][]byte, len(keys))
 	for i, key := range keys {
-		values[i] = found[string(key)].Value
+		values[i] = steps.ValueOf(found[string(key)])
 	}
 	return values, err
 }

@@ -8,19 +8,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/rawkv"
-	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/txnkv"
 
 	"quorumquake.invalid/client-go/steps"
 )
 
 const grace = 500 * time.Millisecond // for client-go to notice that the time limit has passed
-
-// TiKV trusts the timestamps of TiDB. For requests of unknown origin it asks PD first, for up to 5 s, so outages would
-// look longer than they are for users of TiDB.
-func init() { tikvrpc.SetDefaultRequestOrigin(kvrpcpb.RequestOrigin_RequestOriginTiDB) }
 
 // server carries out requests. Only serve calls start, one request after the other.
 type server struct {

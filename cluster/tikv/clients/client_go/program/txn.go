@@ -10,6 +10,8 @@ import (
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/txnkv"
+
+	"quorumquake.invalid/client-go/steps"
 )
 
 const lockWait = 3 * time.Second // for a lock that another transaction holds
@@ -125,7 +127,7 @@ func (t *txn) write(r *request, answer *reply) (inserts [][]byte, err error) {
 			case missing != nil:
 				err = buffer.SetWithFlags(w.key, w.value, kv.SetPresumeKeyNotExists)
 				inserts = append(inserts, w.key)
-			case own.IsValueEmpty(): // this transaction has deleted the key, so it may exist in TiKV
+			case len(steps.ValueOf(own)) == 0: // this transaction has deleted the key, so it may exist in TiKV
 				err = t.kvTxn.Set(w.key, w.value)
 			default:
 				err = &tikverr.ErrKeyExist{AlreadyExist: &kvrpcpb.AlreadyExist{Key: w.key}}
@@ -182,8 +184,8 @@ func (t *txn) lock(ctx context.Context, keys, inserts [][]byte) (_ [][]byte, err
 		switch {
 		case err != nil:
 			values[i] = t.locked[string(key)]
-		case !own.IsValueEmpty():
-			values[i] = own.Value
+		case len(steps.ValueOf(own)) > 0:
+			values[i] = steps.ValueOf(own)
 		}
 	}
 	return values, nil

@@ -103,7 +103,7 @@ func (t *txn) write(step Step, value []byte, out *Outcome) error {
 	if step.Call == "insert" {
 		if own, err := buffer.Get(forever, key); err != nil {
 			marks = append(marks, kv.SetPresumeKeyNotExists)
-		} else if !own.IsValueEmpty() {
+		} else if len(ValueOf(own)) > 0 {
 			return errors.New("the transaction has written this key")
 		}
 	}
@@ -136,7 +136,10 @@ func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 			return err
 		}
 		attempt = kv.NewLockCtx(out.TS, lifetimeMS, time.Now())
-		attempt.InShareMode, attempt.LockOnlyIfExists = step.Call == "shared-lock", step.Call == "lock-if-exists"
+		attempt.LockOnlyIfExists = step.Call == "lock-if-exists"
+		if step.Call == "shared-lock" {
+			shareLock(attempt)
+		}
 		if step.Mode == "values" {
 			attempt.InitReturnValues(len(keys))
 		}
@@ -227,7 +230,7 @@ func (r *run) read(step Step, snapshot *txnsnapshot.KVSnapshot, own *transaction
 	if own != nil {
 		get, batchGet = own.Get, own.BatchGet
 	}
-	found := map[string]kv.ValueEntry{}
+	found := map[string]any{}
 	var err error
 	switch step.Call {
 	case "get":
@@ -235,12 +238,16 @@ func (r *run) read(step Step, snapshot *txnsnapshot.KVSnapshot, own *transaction
 			err = nil
 		}
 	case "batch-get":
-		found, err = batchGet(forever, keys)
+		entries, failure := batchGet(forever, keys)
+		for _, key := range keys {
+			found[string(key)] = entries[string(key)]
+		}
+		err = failure
 	default:
 		return r.scan(step, snapshot, own, out)
 	}
 	for i, key := range keys {
-		out.Values = append(out.Values, [2]string{step.Keys[i : i+1], string(found[string(key)].Value)})
+		out.Values = append(out.Values, [2]string{step.Keys[i : i+1], string(ValueOf(found[string(key)]))})
 	}
 	return err
 }
