@@ -180,7 +180,7 @@ def prepare_library(library: str, say: Callable[[str], object]) -> None:
 
 def abilities(library: Library) -> dict[str, Capability]:
     """Return whether clients can read from followers, collect garbage and use RawKV."""
-    found = dict.fromkeys((READ_REPLICAS, COLLECT_GARBAGE, RAW_KEYS), Capability(available=True))
+    found: dict[str, Capability] = dict.fromkeys((READ_REPLICAS, COLLECT_GARBAGE, RAW_KEYS), Capability(available=True))
     if isinstance(library, LibraryFacts) and not library.allows_garbage_collection:
         reason = f"the run collects no garbage, because no relay can stop the late requests of {library.title}"
         found[COLLECT_GARBAGE] = Capability(False, reason)

@@ -163,7 +163,7 @@ def _beyond_driver(given: Mapping[str, Any]) -> list[Any]:
         return []
     modes = [mode for name in ("locks", "commit", "read-from") for mode in OF_TRANSACTIONS[name] if mode != MIXED]
     needs: dict[Any, Sequence[str]] = {"reverse": ["scan-reverse"], LONG_RUN: HOT_NEEDS}  # of the bank's options
-    needs |= {mode: [mode] for mode in modes}
+    needs |= {mode: [str(mode)] for mode in modes}
     needs |= {name: traits_of(workload_class(name)).driver_needs for name in WORKLOADS}
     return [value for value, abilities in needs.items() if any(map(library.lacks, abilities))]
 
