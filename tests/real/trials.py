@@ -13,7 +13,6 @@ from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import Results
-from quorumquake.workloads.parts.modes import MIXED_COMMITS
 from tests.real.own_cluster import compose, own_cluster
 from tests.real.servers import ROOT, USUAL, clocks, disks, local_engine, pipelining, rust, second_version
 from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row
@@ -219,7 +218,9 @@ TRIALS = {
     "fuzz": Fuzz(),
     "raw": Run(_RAW),
     "raw-v2": Run(f"{_RAW} --api-version 2"),
-    **{f"rust-{way}": Run(f"{_RUST} --commit {way}", needs=(local_engine, rust)) for way in MIXED_COMMITS},
+    "rust-2pc": Run(f"{_RUST} --commit two-phase", needs=(local_engine, rust)),
+    "rust-async": Run(f"{_RUST} --commit async", needs=(local_engine, rust)),
+    "rust-1pc": Run(f"{_RUST} --commit one-phase", needs=(local_engine, rust)),
     "pd-power-loss": Run(
         "quorumquake run register --cluster docker --nemesis power-loss --seed 95 --time-limit 30",
         ExitCode.ANOMALY,
