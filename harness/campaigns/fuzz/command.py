@@ -89,13 +89,12 @@ def run_fuzz(file: Path | None, typed: Mapping[str, Any], accepted: Sequence[Kno
     given |= {name: value for name, value in typed.items() if name in RUN or name in SERVERS}
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
-    fixed = {"nemesis": (), "client": CLIENT_GO, "accepted": tuple(accepted)}
-    spec = RunSpec(workload="fuzz", **run_fields(given, {}) | fixed)
+    spec = RunSpec(workload="fuzz", **run_fields(given, {}) | {"nemesis": (), "client": CLIENT_GO})
     program = _read_program(file) if file else None
     of_cluster = {"cluster": RUN["cluster"], **ACCESS, **SERVERS}
     words = [word for name, each in of_cluster.items() if name in given for word in each.words(given[name])]
     words += FUZZ["with"].words(options.vouched or None)
-    session = _FuzzSession(spec, options, words)
+    session = _FuzzSession(spec, options, words, accepted)
     say(f"repeating {file}" if file else f"fuzzing for {length(spec.time_limit_ns)}, seed {spec.seed}")
     announce_notes([session.cluster])
     session.cluster.run(session.carry_out(program))
@@ -127,10 +126,10 @@ class _FuzzSession:
     The cluster runs in the event loop. The search runs in a thread, because Hypothesis does not await.
     """
 
-    def __init__(self, spec: RunSpec, options: FuzzOptions, words: list[str]) -> None:
+    def __init__(self, spec: RunSpec, options: FuzzOptions, words: list[str], accepted: Sequence[KnownAnomaly]) -> None:
         self._spec = spec
         self._access = Access.of(spec)
-        self._known = read_known(Path(spec.known)) if spec.known else spec.accepted
+        self._known = read_known(Path(spec.known)) if spec.known else accepted
         self._vouched = options.vouched
         self._is_ours = spec.cluster_choice.owned
         self._prefix = f"qq/fuzz/{time.time_ns():x}{secrets.token_hex(2)}/"
