@@ -16,9 +16,10 @@ from quorumquake.harness.system.aio import run_in_real_time
 PAIRS = [(b"a", b"1"), (b"b", b"2")]
 
 
-def outcome_of(call, said, faults=(), **report):
+def outcome_of(call, said, faults=(), resolve_lock=None, **report):
     """Return the result or the error of a call to which the driver has ``said`` this, and the noted names."""
-    wire = Wire(mock.AsyncMock(return_value=msgspec.msgpack.encode({"seen": True, "complete": True} | report)), list)
+    exchange = mock.AsyncMock(return_value=msgspec.msgpack.encode({"seen": True, "complete": True} | report))
+    wire = Wire(exchange, list, resolve_lock)
     driver = mock.Mock(ts=7, raw=mock.AsyncMock(side_effect=[said]), get=mock.AsyncMock(side_effect=[said]))
     driver.snapshot = mock.AsyncMock(return_value=driver)
     store = WatchedRawStore(driver, mock.Mock(watch=mock.AsyncMock(return_value=(wire, WireReport()))))
@@ -64,7 +65,9 @@ def test_a_raw_scan_with_a_foreign_key_fails():
 )
 def test_an_expired_lock_counts_only_if_the_library_had_a_chance(error, times, faults, is_blamed):
     lock = {"key": b"a", "start_ts": 3, "kind": "async", "times": times}
-    assert outcome_of("snapshot", error(), faults, expired_lock=lock)[1] == ["unresolved-lock"] * is_blamed
+    resolved = []
+    _, noted = outcome_of("snapshot", error(), faults, resolved.append, expired_lock=lock)
+    assert (noted, resolved) == ((["unresolved-lock"], [b"a"]) if is_blamed else ([], []))
 
 
 def test_a_read_past_a_lock_fails_although_a_store_has_answered_it():

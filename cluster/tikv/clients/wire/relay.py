@@ -112,6 +112,7 @@ class Wire:
     Args:
         exchange: sends an encoded question and returns the encoded answer; None if the run has no relay.
         take_failures: returns the failures of the driver since its last call.
+        resolve_lock: lets the pinned client-go resolve the expired lock of a key, without waiting for it.
 
     Attributes:
         has_failed: whether the relay has ended, and with it all that it knew.
@@ -122,10 +123,14 @@ class Wire:
     """
 
     def __init__(
-        self, exchange: Callable[[bytes], Awaitable[bytes]] | None, take_failures: Callable[[], Iterable[Mistake]]
+        self,
+        exchange: Callable[[bytes], Awaitable[bytes]] | None,
+        take_failures: Callable[[], Iterable[Mistake]],
+        resolve_lock: Callable[[bytes], None],
     ) -> None:
         self._exchange = exchange
         self._take_failures = take_failures
+        self.resolve_lock = resolve_lock
         self.unnoted: list[Mistake] = []
         self.exists = exchange is not None
         self.has_failed = False

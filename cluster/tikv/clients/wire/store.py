@@ -58,7 +58,7 @@ class WatchedStores(DriverStores):
         wire = self._wire
         if wire is None or wire.has_failed:
             exchange = partial(_exchange, self._go, self._go.process()) if self._go else None
-            ended, wire = wire, Wire(exchange, lambda: map(_as_mistake, self.take_failures()))
+            ended, wire = wire, Wire(exchange, lambda: map(_as_mistake, self.take_failures()), self._resolve_lock)
             self._wire = wire
             if ended is not None:
                 wire.unnoted = ended.unnoted
@@ -68,6 +68,12 @@ class WatchedStores(DriverStores):
         if wire.has_failed:
             raise errors.UnavailableBeforeCommit("the relay of quorumquake has failed")
         return wire, report
+
+    def _resolve_lock(self, key: bytes) -> None:
+        assert self._go is not None  # only its relay reports locks
+        request = self._go.request("resolve-expired", start=key, end=key + b"\0")
+        request.id = 0  # if it fails, the next operation that meets the lock asks again
+        self._go.process().send(request)
 
     async def find_addresses(self) -> Sequence[str]:
         """Return the addresses at which the driver reaches PD: those of the relay, if there is one."""

@@ -23,8 +23,8 @@ _ENOUGH_TRIES: Final = 3  # a call that was cut short must have met a lock this 
 _NOT_BY_LOCK: Final = (errors.WriteConflict, errors.KeyExists, errors.RolledBack, errors.LostValue, DriverFailed)
 
 
-def _note_expired_lock(error: BaseException, report: WireReport) -> None:
-    """Note if a call has failed at an expired lock, which the library should have resolved."""
+def _note_expired_lock(error: BaseException, report: WireReport, wire: Wire) -> None:
+    """Note if a call has failed at an expired lock. Then resolve the lock, or it would block the rest of the run."""
     lock = report.expired_lock
     if lock is None or isinstance(error, _NOT_BY_LOCK):
         return
@@ -36,6 +36,7 @@ def _note_expired_lock(error: BaseException, report: WireReport) -> None:
             f"expired {lock.expired_ms:,} ms before, although the stores answered all its requests"
         )
         note_mistake(Mistake(UNRESOLVED_LOCK, f"{lock.kind} lock", text, start_ts=lock.start_ts))
+        wire.resolve_lock(lock.key)
 
 
 class WatchedReads(Layer):
@@ -95,7 +96,7 @@ class WatchedReads(Layer):
         try:
             result = await call
         except BaseException as error:  # including a cancellation
-            _note_expired_lock(error, await self._report_failure())
+            _note_expired_lock(error, await self._report_failure(), self._wire)
             raise
         ts = await self._read_ts()
         report = await self._wire.ask("snapshot", ts=ts, since=self._since) if ts else WireReport()
@@ -212,7 +213,7 @@ class WatchedTxn(WatchedReads):
             said = await self.inner.commit()
         except BaseException as error:  # including a cancellation
             report = await self._end("failed")
-            _note_expired_lock(error, report)
+            _note_expired_lock(error, report, self._wire)
             if report.may_commit and report.complete:
                 self._check_writes(report, is_committed=bool(report.commit_ts))
             if isinstance(error, errors.StoreError) and not isinstance(error, DriverFailed):
