@@ -129,6 +129,7 @@ func (l *ledger) meet(t *record, lock *kvrpcpb.LockInfo) {
 	owner := l.recordOf(lock.LockVersion)
 	owner.prefix = t.prefix
 	owner.key(lock.Key)
+	owner.hasAsyncLock = owner.hasAsyncLock || lock.UseAsyncCommit
 	if owner.primary == nil && lock.LockType != kvrpcpb.Op_PessimisticLock { // that may name an earlier primary
 		owner.primary = lock.PrimaryLock
 	}

@@ -43,6 +43,7 @@ type record struct {
 	pushedAbove   uint64   // it cannot commit at or below this timestamp
 	conflicts     []uint64 // the for_update_ts of the lock requests that failed
 	forUpdateTS   uint64   // the highest at which a lock has returned values
+	hasAsyncLock  bool     // the library has met one
 	hasFallenBack bool     // from an async commit to two phases
 	isRolledBack  bool
 	isDoomed      bool // one of its keys can never be prewritten

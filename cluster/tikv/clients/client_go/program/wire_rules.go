@@ -77,6 +77,10 @@ func (l *ledger) judgeRequest(t *record, req *tikvrpc.Request) {
 		if r.ForceSyncCommit && !t.hasFallenBack {
 			l.blame(t, "unfounded-resolve", "treated an async commit as one in two phases, but no lock showed that")
 		}
+	case *kvrpcpb.CleanupRequest: // it is older than async commit, and rolls back any primary lock
+		if t.hasAsyncLock && !t.hasFallenBack && !t.isRolledBack {
+			l.blame(t, "unfounded-rollback", "sent Cleanup for an async commit, without a look at its other keys")
+		}
 	case *kvrpcpb.ResolveLockRequest:
 		if r.StartVersion != 0 {
 			l.judgeResolve(t, r.CommitVersion)

@@ -122,6 +122,15 @@ func TestRulesOfResolvers(t *testing.T) {
 	expectBreach(t, "unfounded-resolve", async, locked, resolvesAt(ownTS))
 }
 
+func TestCleanupIsUnsafeOnlyForAnAsyncCommit(t *testing.T) {
+	cleansUp := says(&pb.CleanupRequest{Key: []byte("a"), StartVersion: otherTS}, &pb.CleanupResponse{})
+	for kind, isAsync := range map[string]bool{"": false, "unfounded-rollback": true} {
+		lock := &pb.LockInfo{Key: []byte("a"), LockVersion: otherTS, UseAsyncCommit: isAsync}
+		meets := says(&pb.GetRequest{Key: lock.Key, Version: ownTS}, &pb.GetResponse{Error: &pb.KeyError{Locked: lock}})
+		expectBreach(t, kind, meets, cleansUp, resolvesAt(0))
+	}
+}
+
 func TestRulesOfReaders(t *testing.T) {
 	passes := says(&pb.GetRequest{Version: ownTS, Context: &pb.Context{ResolvedLocks: []uint64{otherTS}}}, nil)
 	takes := says(&pb.GetRequest{Version: ownTS, Context: &pb.Context{CommittedLocks: []uint64{otherTS}}}, nil)
