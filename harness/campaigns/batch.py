@@ -140,14 +140,10 @@ def _failed(error: Exception) -> RunOutcome:
     return RunOutcome(code, "", "The run did not begin", text)
 
 
-def announce_notes(clusters: Iterable[Cluster]) -> None:
-    """Print the notes on the configuration of these clusters, such as added TiKV settings. Each note appears once."""
+def announce_notes(clusters: Iterable[Cluster], specs: Iterable[RunSpec] = ()) -> None:
+    """Print what the user must know about these clusters and the features of these runs. Each note appears once."""
     for note in notes_of(clusters):
         say(note)
-
-
-def announce_features(specs: Iterable[RunSpec]) -> None:
-    """Print what the user must know about the features of these runs before they start. Each note appears once."""
     features = (feature for spec in specs for feature in features_of(spec).each)
     for note in dict.fromkeys(note for feature in features for note in feature.notes()):
         say(note)
@@ -169,8 +165,7 @@ def run_many(
         UsageError: the options do not fit together.
     """
     plan = plan_run(spec)  # a mistake in the options is reported once, not by every run
-    announce_notes([plan.cluster])
-    announce_features([spec])
+    announce_notes([plan.cluster], [spec])
     if seeded:
         specs = {f"{spec.workload}, seed {each.seed}": each for each in seeded}
     else:

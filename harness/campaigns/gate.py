@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from quorumquake.checkers.run.reads import READ_MEASURES
-from quorumquake.harness.campaigns.batch import announce_features, announce_notes, publish, run_all
+from quorumquake.harness.campaigns.batch import announce_notes, publish, run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.given_options import read_options, with_typed
 from quorumquake.harness.config.option_types import DURATION, SEEDS
@@ -129,8 +129,7 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
         raise UsageError(f"{path}: {error}") from None
     if client := used_client(next(iter(rounds[0].values()))):
         say(f"testing the runs of {path}{client}")
-    announce_notes(plan.cluster for plan in plans)
-    announce_features(plan.spec for plan in plans)
+    announce_notes([plan.cluster for plan in plans], [plan.spec for plan in plans])
     outcomes: dict[str, RunOutcome] = {}
     begun = time.monotonic()
     longest_s = 0.0

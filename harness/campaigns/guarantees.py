@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.campaigns.batch import announce_features, announce_notes, run_all
+from quorumquake.harness.campaigns.batch import announce_notes, run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.promises import DEEP_GUARANTEES, GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.config.given_options import cluster_in
@@ -112,8 +112,7 @@ def _check_plans(specs: Sequence[RunSpec], common: Mapping[str, Any]) -> None:
 def _announce(promises: int, specs: Sequence[RunSpec], seed: int) -> None:
     """Say what will be tested, and with which configuration."""
     say(f"testing {count(promises, 'promise')}{used_client(specs[0]) if specs else ''}, seed {seed}")
-    announce_notes(make_cluster(spec) for spec in specs if spec.docker)
-    announce_features(specs)
+    announce_notes([make_cluster(spec) for spec in specs if spec.docker], specs)
 
 
 def _summary(rows: Sequence[GuaranteeRow], runs: Sequence[RunOutcome], page: Path) -> str:

@@ -12,7 +12,7 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.batch import announce_features, announce_notes, run_many
+from quorumquake.harness.campaigns.batch import announce_notes, run_many
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.memory_estimate import forecast
@@ -164,8 +164,7 @@ def _announce_skipped_faults(plan: Plan) -> None:
 
 
 def _announce_settings(plan: Plan) -> None:
-    announce_notes([plan.cluster])
-    announce_features([plan.spec])
+    announce_notes([plan.cluster], [plan.spec])
     if settings := settings_of(plan.spec):
         say(f"settings of TiKV: {', '.join(settings)}")
     _announce_load(plan.spec)
