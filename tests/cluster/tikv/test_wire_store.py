@@ -8,8 +8,9 @@ import pytest
 from quorumquake.cluster.api import errors
 from quorumquake.cluster.api.raw import RawAnswer
 from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, RequestFault
+from quorumquake.cluster.tikv.clients.driver.process import Failure
 from quorumquake.cluster.tikv.clients.wire.relay import Wire, WireReport, WrongResult
-from quorumquake.cluster.tikv.clients.wire.store import WatchedRawStore
+from quorumquake.cluster.tikv.clients.wire.store import WatchedRawStore, _as_mistake
 from quorumquake.harness.core.mistakes import NOTED_MISTAKES
 from quorumquake.harness.system.aio import run_in_real_time
 
@@ -77,3 +78,15 @@ def test_a_read_past_a_lock_fails_although_a_store_has_answered_it():
 
 def test_a_driver_that_bypasses_the_relay_is_not_accused():
     assert outcome_of("snapshot", b"1", seen=False) == (b"1", ["unwatched"])
+
+
+@pytest.mark.parametrize(
+    ("lines", "cause"),
+    [
+        (("a log", "panicked at lock.rs:7:2:", "no primary", "a trace"), "panicked at lock.rs:7:2: no primary"),
+        (("panic: no primary", "a trace"), "panic: no primary"),
+        (("a trace", "KeyError: 7"), "KeyError: 7"),
+    ],
+)
+def test_a_crash_is_named_by_its_message(lines, cause):
+    assert _as_mistake(Failure("crash", "it ended", lines)).text == f"it ended: {cause}"

@@ -23,7 +23,7 @@ from quorumquake.cluster.tikv.clients.wire.transactions import WatchedReads, Wat
 from quorumquake.harness.core.mistakes import DRIVER_FAILURE, NOTED_MISTAKES, WRONG_WRITE, Mistake
 from quorumquake.harness.core.op import ATTEMPTS
 
-_CAUSE: Final = re.compile(r"panicked at|^panic: |^fatal error: ")  # the line in which Rust or Go names it
+_CAUSE: Final = re.compile(r"panicked at .*\n?.*|^(?:panic|fatal error): .*", re.MULTILINE)  # Rust takes two lines
 
 
 class WatchedStores(DriverStores):
@@ -102,7 +102,8 @@ def _as_mistake(failure: Failure) -> Mistake:
     lines = failure.last_lines
     text = failure.how
     if failure.kind == "crash" and lines:
-        text += f": {next(filter(_CAUSE.search, lines), lines[-1])}"
+        cause = _CAUSE.search("\n".join(lines))
+        text += f": {' '.join(cause[0].splitlines()) if cause else lines[-1]}"
     return Mistake(DRIVER_FAILURE, failure.kind, text, lines=lines)
 
 
