@@ -18,7 +18,7 @@ MAKEFLAGS += --no-print-directory
 help:
 	@echo "make demo       set up, then test a simulated cluster under all faults"
 	@echo "make test       set up, then lint, types, import order and the quick tests"
-	@echo "make test-long  the other tests: many seeds, Docker, Go, SQL servers, Chromium"
+	@echo "make test-long  the other tests: many seeds, Docker, Go, Rust, SQL, Chromium"
 	@echo "make test-real  trials on PD and TiKV in Docker; VERSION=TAG chooses the release"
 	@echo "make scripts    lint and types of the report's scripts; part of test-long"
 	@echo "make docs       write the tables of the manual that come from the code"

@@ -242,4 +242,20 @@ TRIALS = {
         also=tikv_not_blamed,
         is_finding=True,
     ),
+    "rust-denies": Run(
+        "quorumquake run set --cluster docker --client client-rust --commit one-phase --nemesis kill --rate 0 "
+        "--seed 1 --time-limit 30 --client-anomalies fail",
+        ExitCode.ANOMALY,
+        "false-failure",
+        needs=(local_engine, rust),
+        is_finding=True,
+    ),
+    "rust-locks": Run(
+        "quorumquake run bank --cluster docker --client client-rust --commit async --nemesis client-kill "
+        "--seed 1 --time-limit 20 --client-anomalies fail",
+        ExitCode.ANOMALY,
+        "unresolved-lock",
+        needs=(local_engine, rust),
+        is_finding=True,
+    ),
 }
