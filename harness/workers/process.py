@@ -114,9 +114,7 @@ class ClientProcess(Framed):
         self._report_is_planned = False
         self._announces_commits = False
         self._tasks: set[asyncio.Task[object]] = set()
-        self._spare_stores: dict[
-            OpenStore, Store
-        ] = {}  # by opener: the clients of garbage collection and of the nemesis
+        self._spare_stores: dict[OpenStore, Store] = {}  # the clients of garbage collection and of the nemesis
         self._safe_point: SafePointWatch | None = None
         if job.guards_old_reads:
             self._safe_point = SafePointWatch(PdApi(job.addresses, PD_S, job.access).safe_point)
