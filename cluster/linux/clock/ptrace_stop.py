@@ -41,10 +41,12 @@ _SIGTRAP = 5
 _NO_SYSTEM_CALL = 2**64 - 1
 
 # Offsets in the frame of a signal handler, in words of 8 bytes: address and size of the alternative stack, rip, cs.
-_ALT_STACK = 3
-_ALT_SIZE = 5
-_RIP = 22
-_CS = 24
+# They count from the saved context. The handler's own return address precedes it, and is already off the stack while
+# the thread is on its way from the handler to rt_sigreturn.
+_ALT_STACK = 2
+_ALT_SIZE = 4
+_RIP = 21
+_CS = 23
 _USER_CS = 0x33
 
 

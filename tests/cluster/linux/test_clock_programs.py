@@ -107,8 +107,9 @@ def says_more(program):
 
 
 @pytest.mark.parametrize("alternative", [0, 1])
-def test_a_change_waits_for_a_handler_that_returns_into_the_vdso(start, alternative, monkeypatch):
-    program = start("c", "handler", alternative)
+@pytest.mark.parametrize("stage", ["handler", "returning"])
+def test_a_change_waits_for_a_handler_that_returns_into_the_vdso(start, stage, alternative, monkeypatch):
+    program = start("c", stage, alternative)
     assert program.line() == "inside"
     returns_into_code = StoppedProcess._returns_into_code
 

@@ -4,6 +4,7 @@
  *   probe hammer OFFSET_MS...   many threads read clocks until stdin ends, interrupted by signals all the time
  *   probe handler ALT           a handler, on a stack of its own if ALT is 1, interrupts the vDSO once and stays until
  *                               there is input; says "inside" and "left"
+ *   probe returning ALT         the same, but it stays between the handler's return and the call of rt_sigreturn
  *   probe waits                 as in ../main.go; processor time and time in the run queue are of each way alone
  */
 #define _GNU_SOURCE
@@ -117,12 +118,14 @@ static void *come_and_go(void *nothing)
 
 static void *disturb(void *nothing)
 {
+    pthread_attr_t detached; /* glibc's pthread_detach can crash if the thread ends at the same time */
+    pthread_attr_init(&detached);
+    pthread_attr_setdetachstate(&detached, PTHREAD_CREATE_DETACHED);
     for (unsigned n = 0;; n++) {
         pthread_kill(threads[n % THREADS], SIGURG);
         if (n % 16 == 0) { /* threads are born and end meanwhile */
             pthread_t brief;
-            if (pthread_create(&brief, NULL, come_and_go, NULL) == 0)
-                pthread_detach(brief);
+            pthread_create(&brief, &detached, come_and_go, NULL);
         }
         usleep(100);
     }
@@ -150,7 +153,16 @@ static int hammer(int count, char **arguments)
 
 /* handler */
 
-static volatile sig_atomic_t caught;
+static volatile sig_atomic_t caught, stays_after_return;
+
+/* Says "inside", awaits input, says "left" and calls rt_sigreturn. Like the C library's code, it uses no stack. */
+void slow_return(void);
+__asm__(".pushsection .data; inside: .ascii \"inside\\n\"; left: .ascii \"left\\n\"; input: .byte 0; .popsection;"
+        ".pushsection .text; slow_return:"
+        "mov $1, %eax; mov $1, %edi; lea inside(%rip), %rsi; mov $7, %edx; syscall;"
+        "mov $0, %eax; mov $0, %edi; lea input(%rip), %rsi; mov $1, %edx; syscall;"
+        "mov $1, %eax; mov $1, %edi; lea left(%rip), %rsi; mov $5, %edx; syscall;"
+        "mov $15, %eax; syscall; .popsection");
 
 static void on_alarm(int number, siginfo_t *info, void *context)
 {
@@ -159,6 +171,10 @@ static void on_alarm(int number, siginfo_t *info, void *context)
     if (caught || at < low || at >= low + 8192)
         return;
     caught = 1;
+    if (stays_after_return) {
+        ((void (**)(void))context)[-1] = slow_return; /* our return address */
+        return;
+    }
     (void)!write(1, "inside\n", 7);
     char input;
     while (read(0, &input, 1) < 0)
@@ -300,10 +316,11 @@ int main(int count, char **arguments)
 {
     if (count > 1 && strcmp(arguments[1], "hammer") == 0)
         return hammer(count - 2, arguments + 2);
-    if (count == 3 && strcmp(arguments[1], "handler") == 0)
+    stays_after_return = count == 3 && strcmp(arguments[1], "returning") == 0;
+    if (stays_after_return || (count == 3 && strcmp(arguments[1], "handler") == 0))
         return handler(atoi(arguments[2]));
     if (count == 2 && strcmp(arguments[1], "waits") == 0)
         return waits();
-    fprintf(stderr, "usage: probe hammer OFFSET_MS... | probe handler ALT | probe waits\n");
+    fprintf(stderr, "usage: probe hammer OFFSET_MS... | probe handler ALT | probe returning ALT | probe waits\n");
     return 2;
 }
