@@ -154,6 +154,7 @@ def run_text(
     leaders: Sequence[LeaderChange] = (),
     report: Path | None = None,
     run: Path | None = None,
+    replay_options: Sequence[str] = (),
 ) -> str:
     """Return the outcome of a run, with the paths of its report and of its folder if it has them."""
     page = Page()
@@ -190,7 +191,7 @@ def run_text(
         page.verbatim("report", str(report))
     if run:
         page.verbatim("run", str(run))
-        page.verbatim("replay", f"quorumquake replay {shlex.quote(str(run))}")
+        page.verbatim("replay", shlex.join(["quorumquake", "replay", str(run), *replay_options]))
     return page.text()
 
 

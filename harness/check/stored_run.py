@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import platform
+import shlex
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -61,10 +62,11 @@ def read_results(folder: RunFolder) -> Results:
 
 def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: str = "") -> None:
     """Write ``spec.json``: the spec, and the versions of everything that took part in the run."""
+    replay = shlex.join(["quorumquake", "replay", str(folder.path), *spec.replay_options()])
     content = {
         "schema_version": FORMAT if folder.is_long else 1,
         **msgspec.to_builtins(spec),
-        "command": spec.command_line() if spec.faults is None else f"quorumquake replay {folder.path}",
+        "command": spec.command_line() if spec.faults is None else replay,
         "versions": {
             "quorumquake": own_version(),
             "python": platform.python_version(),

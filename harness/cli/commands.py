@@ -221,7 +221,7 @@ def _run_and_print(plan: Plan, output_format: str | None) -> Finished:
         finished = run_plan(plan, line)
     if finished.failure:
         say(finished.failure)
-    show(run_output(finished.results, finished.history, output_format, finished.folder).rstrip("\n"))
+    show(run_output(finished.results, finished.history, output_format, finished.folder, spec=spec).rstrip("\n"))
     if finished.results.valid is True and traits_of(plan.workload).has_transactions and (line := unused_modes(spec)):
         say(line)
     return finished

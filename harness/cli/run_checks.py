@@ -13,6 +13,7 @@ from quorumquake.harness.check.parts import Checked
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.command_options import HistoryOptions
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import count
@@ -73,11 +74,23 @@ def check_one_epoch(
 
 
 def run_output(
-    results: Results, history: History, output_format: str | None, folder: RunFolder, target: str = ""
+    results: Results,
+    history: History,
+    output_format: str | None,
+    folder: RunFolder,
+    target: str = "",
+    *,
+    spec: RunSpec | None = None,
 ) -> str:
-    """The outcome of a run as text or JSON. ``target`` is the path that the user gave, if any."""
+    """The outcome of a run as text or JSON. ``target`` is the path that the user gave, if any.
+
+    Without the ``spec`` that the user has just run, the replay command has a placeholder for a driver.
+    """
     report = folder.report if folder.report.exists() else None
     if output_format == "json":
         return results_json(results, target, run=folder.path, report=report)
-    seen = overview(history, read_spec(folder).concurrency)
-    return run_text(results, seen, leaders=read_leaders(folder.leaders), report=report, run=folder.path)
+    spec = spec or read_spec(folder)
+    seen, leaders = overview(history, spec.concurrency), read_leaders(folder.leaders)
+    return run_text(
+        results, seen, leaders=leaders, report=report, run=folder.path, replay_options=spec.replay_options()
+    )

@@ -436,6 +436,10 @@ class RunSpec(RunOptions):
                     words += each.words(getattr(values, each.field))
         return shlex.join(words)
 
+    def replay_options(self) -> list[str]:
+        """Return the options that ``replay`` needs again. The spec of a stored run has placeholders as their values."""
+        return [word for name in (*RUNNING_CODE, *HOSTS) for word in RUN[name].words(getattr(self, RUN[name].field))]
+
 
 @dataclass(frozen=True, kw_only=True)
 class Output:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import printable
@@ -40,7 +41,8 @@ def failure_text(finished: Finished) -> str:
     if finished.code == ExitCode.VALID:
         return ""
     folder = finished.folder
-    text = run_text(finished.results, overview(finished.history), report=folder.report, run=folder.path)
+    seen, options = overview(finished.history), read_spec(folder).replay_options()
+    text = run_text(finished.results, seen, report=folder.report, run=folder.path, replay_options=options)
     ops = leading_anomaly(finished.results).ops if finished.results.anomalies() and not folder.is_long else []
     lines = [_describe(finished.history, index) for index in ops[:SHOWN]]
     operations = "".join(f"  {line}\n" for line in lines)

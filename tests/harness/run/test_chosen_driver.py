@@ -14,8 +14,13 @@ from quorumquake.harness.campaigns.rounds.tally import SearchTally, write_tally
 from quorumquake.harness.check.stored_run import read_spec, write_spec
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.cli.commands import _spec_for_replay
+from quorumquake.harness.cli.run_checks import run_output
 from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.op import INVOKE, Op
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run import chosen_driver
 from quorumquake.harness.run.clusters import without_engine
@@ -54,6 +59,14 @@ def stored(path, plan):
     write_spec(folder, plan.spec, plan.cluster)
     folder.history.touch()
     return folder
+
+
+def test_the_replay_command_names_the_typed_driver_but_not_a_stored_one(tmp_path):
+    plan = planned(driver="mine async")
+    history = History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder())
+    run = (Results(), history, "text", stored(tmp_path / "run", plan))
+    assert f"replay {tmp_path}/run --driver 'mine async'\n" in run_output(*run, spec=plan.spec)
+    assert f"replay {tmp_path}/run --driver COMMAND\n" in run_output(*run)
 
 
 def test_a_deep_run_leaves_out_what_the_driver_lacks_and_names_it():
