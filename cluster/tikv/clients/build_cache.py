@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import functools
 import hashlib
 import os
 import shutil
@@ -47,10 +48,27 @@ def install_binary(binary: Path, target: Path) -> Path:
 
 
 def keep_binary(binary: Path, checkout: Checkout) -> Path:
-    """Return a copy that is named after its content, so that a later build does not change a running test's driver."""
+    """Return a copy that is named after its content, so that a later build does not change a running test's driver.
+
+    It also removes the checkout's older copies that no running process uses. The caller must hold the build lock.
+    """
     with binary.open("rb") as file:
         name = hashlib.file_digest(file, "sha256").hexdigest()[:16]
-    return install_binary(binary, cache_folder(checkout.library) / name)
+    folder = workspace_of(checkout).with_suffix(".binaries")
+    folder.mkdir(exist_ok=True)
+    kept = install_binary(binary, folder / name)
+    _mark_as_used(kept)
+    for other in set(folder.iterdir()) - {kept}:
+        with contextlib.suppress(OSError), other.open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            other.unlink()
+    return kept
+
+
+@functools.cache
+def _mark_as_used(binary: Path) -> None:
+    """Hold a shared lock on a binary until this process ends, because a run may start its driver again at any time."""
+    fcntl.flock(os.open(binary, os.O_RDONLY), fcntl.LOCK_SH)
 
 
 def build_failure(subject: str, errors: str) -> EnvironmentFailure:

@@ -125,7 +125,9 @@ def test_the_real_compiler_follows_a_checkout_and_writes_nothing_there(tmp_path,
     assert builder.build_against(checkout) == first
 
     source.write_text(source.read_text().replace("41", "42"))
+    first.with_name("of-an-ended-run").touch()
     second = builder.build_against(checkout)
+    assert set(first.parent.iterdir()) == {first, second}
     assert [subprocess.check_output([each], stderr=subprocess.STDOUT) for each in (first, second)] == [b"41", b"42"]
 
     source.write_text(source.read_text().replace("ANSWER", "RENAMED"))
