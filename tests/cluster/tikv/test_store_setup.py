@@ -11,6 +11,7 @@ from quorumquake.cluster.tikv.settings import each_setting
 from quorumquake.cluster.tikv.store_setup import StoreSetup, refusal_in
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.clusters import needs_of, without_engine
+from quorumquake.harness.run.fault_planning import topology_of
 from quorumquake.harness.run.plan import make_spec, plan_run, spec_of
 
 GB = 1 << 30
@@ -125,6 +126,16 @@ def test_raw_keys_may_have_a_ttl_on_version_1(spec_with):
 def test_one_replica_gets_a_warning_before_the_start(spec_with, tmp_path, nemesis, warns):
     (file := tmp_path / "pd.toml").write_text("[replication]\nmax-replicas = 1\n")
     assert ("max-replicas" in set_up(spec_with(pd_config=file, nemesis=nemesis))[1]) == warns
+
+
+@pytest.mark.parametrize(
+    ("in_file", "options", "replicas"),
+    [("5", {}, 5), ("5", {"replicas": 4}, 4), ('"many"', {}, 3), ("5", {"nemesis": "kill"}, 3)],
+)
+def test_raft_faults_are_drawn_for_the_replicas_in_the_file_of_pd(spec_with, tmp_path, in_file, options, replicas):
+    (file := tmp_path / "pd.toml").write_text(f"[replication]\nmax-replicas = {in_file}\n")
+    plan = plan_run(spec_with(pd_config=file, kv=5, **{"nemesis": "raft"} | options))
+    assert topology_of(plan.spec, plan.cluster, plan.workload, plan.selection).replicas == replicas
 
 
 @pytest.mark.parametrize(("lease", "is_safe"), [("9s", False), ("8s700ms", False), ("8s600ms", True), ("50ms", True)])
