@@ -22,6 +22,7 @@ MODES_SINCE: Final[Mapping[str, Release]] = {
     "safe-ts": (5, 1, 0),
     "pipelined": (8, 0, 0),
 }
+FAIR_LOCKS_SINCE: Final[Release] = (7, 1, 0)  # the first release with long-term support that has them
 # The failpoints of ``nemesis.failpoint_faults`` that came after ``OLDEST``.
 FAILPOINTS_SINCE: Final[Mapping[str, Release]] = {
     "apply_snapshot_finished": (8, 5, 3),

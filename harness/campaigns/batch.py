@@ -44,7 +44,7 @@ from quorumquake.reports.wording import (
 T = TypeVar("T")
 R = TypeVar("R")
 
-_INTERRUPTED: Final = RunOutcome(
+INTERRUPTED_OUTCOME: Final = RunOutcome(
     ExitCode.INTERRUPTED, "", "The run did not end", "The run was interrupted before its end."
 )
 
@@ -55,11 +55,13 @@ def run_one(spec: RunSpec) -> RunOutcome:
     try:
         finished = run(plan_run(spec))
     except KeyboardInterrupt:
-        return _INTERRUPTED
+        return INTERRUPTED_OUTCOME
     except Exception as error:  # noqa: BLE001 (the other runs go on)
-        return _failed(error)
+        return failed_outcome(error)
     if finished.code == ExitCode.INTERRUPTED:
-        return msgspec.structs.replace(_INTERRUPTED, folder=str(finished.folder.path), took_s=time.monotonic() - begun)
+        return msgspec.structs.replace(
+            INTERRUPTED_OUTCOME, folder=str(finished.folder.path), took_s=time.monotonic() - begun
+        )
     seen = overview(finished.history, spec.concurrency)
     reads = compared_reads(finished.history, spec.zones, finished.results) or {}
     text = finished.failure
@@ -130,12 +132,13 @@ def outcome_of(future: Future[RunOutcome]) -> RunOutcome:
         text = "the process of the run was killed, perhaps because the memory was full"
         return RunOutcome(ExitCode.ENVIRONMENT, "", "The run did not end", text)
     except (KeyboardInterrupt, CancelledError):
-        return _INTERRUPTED
+        return INTERRUPTED_OUTCOME
     except Exception as error:  # noqa: BLE001 (no process can start, for example)
-        return _failed(error)
+        return failed_outcome(error)
 
 
-def _failed(error: Exception) -> RunOutcome:
+def failed_outcome(error: Exception) -> RunOutcome:
+    """Return the outcome of a run that an error kept from beginning."""
     text, code = describe(error)
     return RunOutcome(code, "", "The run did not begin", text)
 

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
+from quorumquake.harness.campaigns.batch import INTERRUPTED_OUTCOME, failed_outcome
 from quorumquake.harness.campaigns.fuzz.command import TRACES, MissingCallError, run_fuzz
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.steps import Trace
 from quorumquake.reports.fuzz import FuzzResult
 from quorumquake.reports.many_runs import RunOutcome
-
-_INTERRUPTED: Final = RunOutcome(ExitCode.INTERRUPTED, "", "Interrupted", "")
 
 
 def run_programs(
@@ -31,11 +30,11 @@ def run_programs(
     for name, file in files.items():
         is_interrupted = any(each.code == ExitCode.INTERRUPTED for each in outcomes.values())
         try:
-            outcomes[name] = _INTERRUPTED if is_interrupted else outcome_of_program(run_fuzz(file, options))
+            outcomes[name] = INTERRUPTED_OUTCOME if is_interrupted else outcome_of_program(run_fuzz(file, options))
         except KeyboardInterrupt:
-            outcomes[name] = _INTERRUPTED
+            outcomes[name] = INTERRUPTED_OUTCOME
         except (EnvironmentFailure, MissingCallError) as error:
-            outcomes[name] = RunOutcome(ExitCode.ENVIRONMENT, "", "The run did not begin", str(error))
+            outcomes[name] = failed_outcome(EnvironmentFailure(str(error)))  # an old TiKV is no usage error here
     return outcomes
 
 

@@ -12,6 +12,7 @@ from typing import Final, Literal, NamedTuple
 from quorumquake.harness.core.errors import UsageError
 
 GO_MODULE: Final = "github.com/tikv/client-go/v2"
+_RUST_CRATE: Final = "tikv-client"
 _RUST_LIBRARY: Final = "tikv_client"  # forks rename the crate, but keep the name that applications import
 
 
@@ -34,12 +35,15 @@ class Checkout(NamedTuple):
     commit: str
     dirty: bool
 
-    def describe(self) -> str:
-        """Return the package and its state, such as ``tikv-client 0.4.0 at e53837d1c2aa, with changes``."""
-        name = f"{self.package} {self.version}".strip()
-        if not self.commit:
-            return f"{name} at an unknown commit"
-        return f"{name} at {self.commit[:12]}{', with changes' if self.dirty else ''}"
+    @property
+    def name(self) -> str:
+        """The name of the library, or of its crate if a fork has renamed that."""
+        return self.library if self.package in (GO_MODULE, _RUST_CRATE) else self.package
+
+    @property
+    def revision(self) -> str:
+        """The commit as a run records it: with ``-dirty`` if files differ from it."""
+        return (self.commit or "an unknown commit") + ("-dirty" if self.dirty else "")
 
 
 def read_checkout(folder: Path) -> Checkout:
@@ -72,7 +76,7 @@ def _read_crate(manifest: Path) -> tuple[str, str]:
         return value if isinstance(value, str) else ""
 
     name = field("package", "name")
-    if not name or not (name.endswith("tikv-client") or field("lib", "name") == _RUST_LIBRARY):
+    if not name or not (name.endswith(_RUST_CRATE) or field("lib", "name") == _RUST_LIBRARY):
         found = f"the crate {name}" if name else "no crate"
         raise UsageError(f"--client-source: {manifest} describes {found}; it must be tikv-client or a fork of it")
     return name, field("package", "version")

@@ -83,10 +83,9 @@ def find_driver(client: str, driver: str, source: str, say: Callable[[str], obje
     if client not in ("", checkout.library):
         raise UsageError(f"{source} is a checkout of {checkout.library}, not of {client}: omit --client")
     builder = build if checkout.library == CLIENT_GO else rust_build
-    command, facts = _greet([str(builder.build_against(checkout, say))])
-    commit = (checkout.commit or "an unknown commit") + ("-dirty" if checkout.dirty else "")
-    name = checkout.library if checkout.library == CLIENT_GO or checkout.package == DEFAULT else checkout.package
-    return Driver(command, LibraryFacts(name, checkout.version, commit, facts.can, has_own_faults=builder is build))
+    command, said = _greet([str(builder.build_against(checkout, say))])
+    facts = LibraryFacts(checkout.name, checkout.version, checkout.revision, said.can, has_own_faults=builder is build)
+    return Driver(command, facts)
 
 
 def _greet(command: Sequence[str]) -> Driver:

@@ -7,14 +7,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import probe
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
-from quorumquake.cluster.tikv.releases import MODES_SINCE, lacking
+from quorumquake.cluster.tikv.releases import FAIR_LOCKS_SINCE, MODES_SINCE, lacking
 from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.driver_contract.dialogue import ContractTest
 from quorumquake.harness.campaigns.driver_contract.raw_calls import RAW_CALLS
@@ -31,7 +30,7 @@ from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.driver_contract import contract_text
 
-_SINCE: Final = {**MODES_SINCE, "fair": (7, 0, 0)}  # the first release of TiKV with each capability
+_SINCE: Final = {**MODES_SINCE, "fair": FAIR_LOCKS_SINCE}  # the first release of TiKV with each capability
 
 
 def try_driver(typed: Mapping[str, Any]) -> ExitCode:
@@ -143,9 +142,7 @@ class _TestsOnCluster:
 
     async def _resolve_left_locks(self) -> None:
         """Resolve the locks of cancelled commits and killed drivers, because no reader will ever meet them."""
-        if self._reference and not self._access.raw:
-            prefix = self._suite.result.prefix
-            try:
-                await self._reference.open().resolve_locks(prefix.encode(), prefix.encode() + b"\xff")
-            except StoreError as error:
-                say(f"expired locks may remain below {prefix}: {error}")
+        if self._reference is None or self._access.raw:
+            return
+        if warning := await self._reference.open().resolve_left_locks(self._suite.result.prefix):
+            say(warning)

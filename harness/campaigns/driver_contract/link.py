@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorumquake.cluster.hosts.tunnels import go_environment
-from quorumquake.cluster.tikv.clients.driver.group import ProcessGroup
+from quorumquake.cluster.tikv.clients.driver.group import ProcessGroup, describe_exit
 from quorumquake.cluster.tikv.clients.driver.process import GRACE_MS
 from quorumquake.cluster.tikv.clients.driver.protocol import MAX_FRAME
 from quorumquake.harness.campaigns.driver_contract.messages import ContractError, Message, check_format, notation
@@ -114,8 +114,7 @@ class DriverLink:
         if not await self._exits_within(GRACE_S):
             return "it closed its standard output"
         self.kill()
-        code = self._exit_code or 0
-        return f"it exited with code {code}" if code >= 0 else f"it was ended by signal {-code}"
+        return f"it {describe_exit(self._exit_code or 0)}"
 
     def _keep_output(self, data: bytes) -> None:
         if data:

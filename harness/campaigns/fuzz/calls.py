@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from quorumquake.cluster.tikv.releases import MODES_SINCE, NUMBERS, is_older, release_name
+from quorumquake.cluster.tikv.releases import FAIR_LOCKS_SINCE, MODES_SINCE, NUMBERS, is_older, release_name
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.steps import ORDERS
 
@@ -14,7 +14,7 @@ SINCE: Final = {
     **MODES_SINCE,
     "read-committed-follower": MODES_SINCE["follower"],
     "lock-if-exists": (6, 5, 0),
-    "fair-lock": (7, 1, 0),
+    "fair-lock": FAIR_LOCKS_SINCE,
     "pipelined": (8, 1, 0),
     "shared-lock": (8, 5, 6),
 }

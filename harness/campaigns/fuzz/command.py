@@ -16,7 +16,6 @@ import msgspec
 from hypothesis.configuration import set_hypothesis_home_dir
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters, go_source
@@ -248,9 +247,8 @@ class _FuzzSession:
         if self._spec.docker is None:
             stores = GoStores(self.cluster.pd_addresses, access=self._access)
             try:
-                await stores.open().resolve_locks(self._prefix.encode(), self._prefix[:-1].encode() + b"0")
-            except StoreError as error:
-                self._result.warnings.append(f"expired locks may remain below {self._prefix}: {error}")
+                if warning := await stores.open().resolve_left_locks(self._prefix):
+                    self._result.warnings.append(warning)
             finally:
                 await stores.close()
 

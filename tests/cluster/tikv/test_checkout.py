@@ -29,16 +29,17 @@ def outside_of_any_hook(monkeypatch):
 @pytest.mark.parametrize(
     ("name", "text", "library", "title"),
     [
-        ("Cargo.toml", CRATE, "client-rust", "tikv-client 0.4.0"),
+        ("Cargo.toml", CRATE, "client-rust", "client-rust 0.4.0"),
         ("Cargo.toml", CRATE.replace("tikv", "surrealdb-tikv"), "client-rust", "surrealdb-tikv-client 0.4.0"),
         ("Cargo.toml", '[package]\nname="kv"\nversion.workspace=true\n[lib]\nname="tikv_client"', "client-rust", "kv"),
-        ("go.mod", "// ours\nmodule github.com/tikv/client-go/v2\n", "client-go", "github.com/tikv/client-go/v2"),
+        ("go.mod", "// ours\nmodule github.com/tikv/client-go/v2\n", "client-go", "client-go"),
     ],
 )
 def test_the_manifest_names_the_library(tmp_path, name, text, library, title):
     (tmp_path / name).write_text(text)
     checkout = read_checkout(tmp_path)
-    assert (checkout.library, checkout.describe()) == (library, f"{title} at an unknown commit")
+    assert (checkout.library, f"{checkout.name} {checkout.version}".strip()) == (library, title)
+    assert checkout.revision == "an unknown commit"
 
 
 @pytest.mark.parametrize(
@@ -65,9 +66,9 @@ def test_the_commit_and_changes_are_recorded_without_a_write(tmp_path):
     commit = commit_all(tmp_path)
     index = (tmp_path / ".git" / "index").read_bytes()
     os.utime(tmp_path / "Cargo.toml", (1, 1))  # a plain `git status` would now write the index
-    assert read_checkout(tmp_path).describe() == f"tikv-client 0.4.0 at {commit[:12]}"
+    assert read_checkout(tmp_path).revision == commit
     (tmp_path / "new.rs").touch()
-    assert read_checkout(tmp_path).describe() == f"tikv-client 0.4.0 at {commit[:12]}, with changes"
+    assert read_checkout(tmp_path).revision == f"{commit}-dirty"
     assert (tmp_path / ".git" / "index").read_bytes() == index
 
 

@@ -22,7 +22,7 @@ from quorumquake.harness.core.op import HEAL_ALL
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from tests.support.docker.shell import OTHER_SUBNET, SMALL, SMALLEST, SUBNET, cleaning
+from tests.support.docker.shell import OTHER_SUBNET, SMALL, SMALLEST, SUBNET, cleaning, wait_until
 from tests.support.processes import handles
 
 pytestmark = pytest.mark.long
@@ -118,12 +118,6 @@ def test_missing_images_and_used_names_and_subnets_are_errors(shell):
     assert shell.clusters() == []
     assert shell.run("cluster", "down", "first").returncode == ExitCode.USAGE
     assert shell.run("cluster", "status", "first").returncode == ExitCode.USAGE
-
-
-def wait_until(condition, process):
-    while not condition():
-        assert process.poll() is None, process.communicate()
-        time.sleep(0.1)
 
 
 @pytest.mark.parametrize("after_s", [0.7, 3.0, 18.0])

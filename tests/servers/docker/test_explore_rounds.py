@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import signal
 import tempfile
-import time
 from pathlib import Path
 
 import pytest
@@ -17,18 +16,12 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.run.scenario import read_scenario
 from tests.support.dask_cluster import dask_cluster
-from tests.support.docker.shell import SMALLEST
+from tests.support.docker.shell import SMALLEST, wait_until
 
 pytestmark = pytest.mark.long
 
 # The stand-in has no other ways to commit and to read, and one store has no elections.
 FIXED = ("--commit", "two-phase", "--read-from", "leader", "--locks", "optimistic", "--kv", "1", *SMALLEST)
-
-
-def wait_until(condition, process):
-    while not condition():
-        assert process.poll() is None, process.communicate()
-        time.sleep(0.2)
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -80,6 +81,13 @@ class Shell:
             found = {name: subnet for name, subnet in subnets().items() if subnet or name in unclear}
         ours = (SUBNET, OTHER_SUBNET, None)
         return [name for name, subnet in found.items() if name not in self._others and subnet in ours]
+
+
+def wait_until(condition: Callable[[], object], process: subprocess.Popen[str]) -> None:
+    """Wait for a condition. Fail with the output of the process if that ends first."""
+    while not condition():
+        assert process.poll() is None, process.communicate()
+        time.sleep(0.1)
 
 
 def subnets() -> dict[str, str | None]:

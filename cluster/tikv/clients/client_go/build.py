@@ -62,7 +62,7 @@ def build_against(checkout: Checkout, say: Say = lambda _: None) -> Path:
     workspace = workspace_of(checkout)
     copy, binary = GoProgram(CLIENT.name, workspace / "program"), workspace / CLIENT.name
     with build_lock(workspace / "lock", CLIENT.name, say):
-        say(f"building the driver against {checkout.describe()}")
+        say(f"building the driver against {checkout.name} at {checkout.revision}")
         _copy_program(copy.sources, checkout)
         module = json.loads(_edit_module(go, checkout, copy.sources, "-json", str(checkout.folder / "go.mod")))
         _edit_module(go, checkout, copy.sources, *_module_edits(checkout, module))

@@ -10,21 +10,21 @@ from quorumquake.cluster.tikv.clients.driver.protocol import Reply, Request
 class GoRequest(Request):
     """A request for an operation that only our Go program has."""
 
-    replica: int = 0  # its number within each region
-    address: str = ""  # of a store
+    replica: int = 0  # which of each region's replicas to read, by its number
+    address: str = ""  # the address of the store to ask
     route: bytes = b""  # a region, its epoch and a peer, as client-go encodes them
-    seed: int = 0  # of the request faults; 0 ends them
-    held: Sequence[str] = ()  # the requests to hold
+    seed: int = 0  # the seed of the request faults; 0 ends these faults
+    held: Sequence[str] = ()  # the requests to TiKV that the program must hold back
     subscription: int = 0
     service: str = ""  # the owner of a safe point
-    seconds: int = 0  # the lifetime of that safe point
+    seconds: int = 0  # the lifetime of the service's safe point
 
 
 class GoReply(Reply):
     """A reply of our Go program."""
 
-    count: int = 0  # of versions, stores, locks or held requests
-    counts: dict[str, int] | None = None  # of the injected faults
+    count: int = 0  # the number of versions, stores, locks or held requests
+    counts: dict[str, int] | None = None  # how often each request fault was injected
     safe_point: int = 0
     region: int = 0
     start: bytes = b""

@@ -126,6 +126,14 @@ class GoStore(DriverStore):
         """Resolve all locks of ``start <= key < end``; return how many there were."""
         return (await self.ask("resolve-locks", timeout_s=RESOLVE_TIMEOUT_S, start=start, end=end)).count
 
+    async def resolve_left_locks(self, prefix: str) -> str:
+        """Resolve the locks of all keys below a prefix that ends in ``/``. Return a warning if that fails."""
+        try:
+            await self.resolve_locks(prefix.encode(), prefix[:-1].encode() + b"0")  # "0" follows "/"
+        except errors.StoreError as error:
+            return f"expired locks may remain below {prefix}: {error}"
+        return ""
+
     async def sweep_locks(self, start: bytes = b"\0", end: bytes = b"\xff") -> list[SweptLock]:
         """Try once to resolve each expired lock of ``start <= key < end``; return what became of each lock."""
         reply = await self.ask("sweep-locks", timeout_s=RESOLVE_TIMEOUT_S, start=start, end=end)

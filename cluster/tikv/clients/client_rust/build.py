@@ -70,7 +70,7 @@ def build_against(checkout: Checkout, say: Say = lambda _: None) -> Path:
     sources = _read_sources()
     sources["Cargo.toml"] = _depend_on(checkout, sources["Cargo.toml"])
     with build_lock(cache_folder(_LIBRARY) / "lock", _LIBRARY, say):
-        say(f"building the driver against {checkout.describe()}")
+        say(f"building the driver against {checkout.name} at {checkout.revision}")
         workspace = workspace_of(checkout)
         _copy_sources(sources, workspace)
         return keep_binary(_compile(cargo, workspace, checkout), checkout)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
@@ -15,6 +16,7 @@ LAST_LINES: Final = 20
 _LINE_LENGTH: Final = 300  # characters
 _BLOCK: Final = 1 << 16  # bytes; a pipe holds as many
 _STDERR: Final = 2
+PANIC: Final = re.compile(r"panicked at .*\n?.*|^(?:panic|fatal error): .*", re.MULTILINE)  # Rust takes two lines
 
 # Its input ends when this process does, even by SIGKILL. The kernel's own signal would not reach grandchildren.
 _GUARD: Final = ("/bin/sh", "-c", "trap '' HUP INT TERM; read line; kill -s KILL 0")
@@ -110,7 +112,7 @@ class ProcessGroup(asyncio.WriteTransport):
     def last_lines(self) -> tuple[str, ...]:
         """Return the end of the standard error. If a stack trace has displaced a panic's line, that comes first."""
         lines = [line[:_LINE_LENGTH] for line in self._log_tail.decode(errors="replace").splitlines() if line.strip()]
-        panics = [line for line in lines if line.startswith(("panic:", "fatal error:")) or " panicked at " in line]
+        panics = [line for line in lines if PANIC.search(line)]
         last = lines[-LAST_LINES:]
         return (*(line for line in panics[-1:] if line not in last), *last)
 
@@ -131,6 +133,13 @@ class ProcessGroup(asyncio.WriteTransport):
         self._loop.remove_reader(self._errors)
         self._pipes.close()
         return code
+
+
+def describe_exit(code: int) -> str:
+    """Return how a command ended, such as "exited with code 1", for the result of ``ProcessGroup.kill``."""
+    if code == -signal.SIGKILL:  # perhaps our own
+        return "was killed, or closed its standard output"
+    return f"exited with code {code}" if code >= 0 else f"was ended by signal {-code} ({signal.strsignal(-code)})"
 
 
 def _unblock(pipe: IO[bytes] | None) -> int:

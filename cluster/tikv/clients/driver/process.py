@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import shlex
-import signal
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -17,7 +16,7 @@ import msgspec
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.hosts.tunnels import go_environment
 from quorumquake.cluster.tikv.clients.driver import protocol
-from quorumquake.cluster.tikv.clients.driver.group import ProcessGroup
+from quorumquake.cluster.tikv.clients.driver.group import ProcessGroup, describe_exit
 from quorumquake.cluster.tikv.clients.driver.protocol import Hello, HelloRequest, Reply, Request
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import Framed, run_in_real_time
@@ -205,7 +204,7 @@ class DriverProcess(Framed):
         if self.has_ended or self._group is None:
             return
         code = self._group.kill()
-        how = f"the driver {what or _describe_exit(code)}"
+        how = f"the driver {what or describe_exit(code)}"
         self._group.write_log(f"quorumquake: {how}\n".encode())
         self._report(Failure(kind, how, self._group.last_lines()))
 
@@ -229,12 +228,6 @@ class DriverProcess(Framed):
     def _refuse(self, future: asyncio.Future[Reply]) -> None:
         future.set_exception(DriverEnded(self._end_reason, self.failure))
         future.exception()  # prevents a warning if nothing awaits the future
-
-
-def _describe_exit(code: int) -> str:
-    if code == -signal.SIGKILL:  # perhaps our own
-        return "was killed, or closed its standard output"
-    return f"exited with code {code}" if code >= 0 else f"was ended by signal {-code} ({signal.strsignal(-code)})"
 
 
 def ask_hello(command: Sequence[str]) -> Hello:

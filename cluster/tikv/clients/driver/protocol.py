@@ -16,9 +16,9 @@ MAX_FRAME: Final = 64 << 20  # bytes
 HELLO_TIMEOUT_S: Final = 30.0
 CALL_TIMEOUT_S: Final = 8.0  # less than the harness gives an operation (10 s), so that the error has a name
 ROLLBACK_TIMEOUT_S: Final = 3.0
-SENDING_BOUND_S: Final = 8.0  # after a commit or rollback has arrived, for the transaction's reads, locks and prewrites
+SENDING_BOUND_S: Final = 8.0  # how long a transaction may still read, lock or prewrite after `commit` or `rollback`
 MANDATORY: Final = ("optimistic", "two-phase")
-NO_START_TS: Final = "no-start-ts"  # in ``can``: the library hides it
+NO_START_TS: Final = "no-start-ts"  # the word in ``can`` of a driver whose library hides start timestamps
 
 # The operations.
 HELLO: Final = "hello"
@@ -32,7 +32,7 @@ COMMIT: Final = "commit"
 ROLLBACK: Final = "rollback"
 TIMESTAMP: Final = "timestamp"
 CLOSE: Final = "close"
-RAW: Final = "raw-"  # followed by one of ``RAW_CALLS``
+RAW: Final = "raw-"  # the prefix of the operations on raw keys, such as `raw-get`
 
 ERRORS: Final = {
     each.word: each
@@ -114,17 +114,17 @@ class Reply(msgspec.Struct, gc=False):
     values: Sequence[bytes | None] = ()
     swapped: bool = False
 
-    # Of ``hello``.
+    # Only the reply to ``hello`` has these.
     version: int = 0
     library: str = ""
     library_version: str = ""
     can: Sequence[str] = ()
 
     # Only our Go program reports these, because it sees the requests of its library.
-    sources: Sequence[ReadSource] = ()  # who answered the reads, one for each request to TiKV
+    sources: Sequence[ReadSource] = ()  # the replica that answered each read request to TiKV
     said: str = ""  # the error by which the library denied a commit that may have happened
     expired_us: int = 0  # the deadline of a commit, if it has ended the commit
-    faults: Sequence[RequestFault] = ()  # what was done to its requests to TiKV
+    faults: Sequence[RequestFault] = ()  # the faults that we injected into the call's requests to TiKV
     attempts: Sequence[int] = ()  # for each key of a raw write, how many requests may have written it
 
 

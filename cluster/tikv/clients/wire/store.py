@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import zip_longest
-from typing import Any, Final
+from typing import Any
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
 from quorumquake.cluster.api.layer import Layer
@@ -14,6 +13,7 @@ from quorumquake.cluster.api.raw import RAW_READS, RawAnswer, RawPair
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go.protocol import GoReply
 from quorumquake.cluster.tikv.clients.client_go.store import GoRawStore, GoStore, GoStores
+from quorumquake.cluster.tikv.clients.driver.group import PANIC
 from quorumquake.cluster.tikv.clients.driver.process import DriverProcess, Failure
 from quorumquake.cluster.tikv.clients.driver.protocol import SENDING_BOUND_S
 from quorumquake.cluster.tikv.clients.driver.store import RAW_SCAN_LIMIT, DriverStore, DriverStores
@@ -22,8 +22,6 @@ from quorumquake.cluster.tikv.clients.wire.relay import Wire, WireReport, note_m
 from quorumquake.cluster.tikv.clients.wire.transactions import WatchedReads, WatchedTxn
 from quorumquake.harness.core.mistakes import DRIVER_FAILURE, NOTED_MISTAKES, WRONG_WRITE, Mistake
 from quorumquake.harness.core.op import ATTEMPTS
-
-_CAUSE: Final = re.compile(r"panicked at .*\n?.*|^(?:panic|fatal error): .*", re.MULTILINE)  # Rust takes two lines
 
 
 class WatchedStores(DriverStores):
@@ -102,7 +100,7 @@ def _as_mistake(failure: Failure) -> Mistake:
     lines = failure.last_lines
     text = failure.how
     if failure.kind == "crash" and lines:
-        cause = _CAUSE.search("\n".join(lines))
+        cause = PANIC.search("\n".join(lines))
         text += f": {' '.join(cause[0].splitlines()) if cause else lines[-1]}"
     return Mistake(DRIVER_FAILURE, failure.kind, text, lines=lines)
 
