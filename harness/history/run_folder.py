@@ -32,6 +32,7 @@ COLUMNS = "columns.bin"
 JOURNAL = "journal.jsonl"
 LEADERS = "leaders.jsonl"
 FEED = "feed.jsonl"
+REQUESTS = "requests.bin"
 EXITS = "exits.json"
 REACH = "reach.json"
 CLIENTS = "clients.log"
@@ -62,6 +63,7 @@ class RunFolder:
         self.journal = path / JOURNAL
         self.leaders = path / LEADERS
         self.feed = path / FEED
+        self.requests = path / REQUESTS
         self.exits = path / EXITS
         self.reach = path / REACH
         self.clients = path / CLIENTS

@@ -1,0 +1,170 @@
+"""Finds requests in the trace of a run. A query expands only the blocks whose index fits it."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import lru_cache
+from pathlib import Path
+from typing import Final
+
+from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.run_folder import REQUESTS, RunFolder
+from quorumquake.harness.history.trace_file import DAMAGE, Block, buffers_of, pack_timestamp, read_blocks, read_buffer
+from quorumquake.harness.history.traced_request import READ_TYPES, TracedRequest
+
+_CACHED_BLOCKS: Final = 64
+_NO_TRACE: Final = "This run has no trace of its requests."
+_DROP_REASONS: Final = {
+    "sender": "their transactions had sent too many",
+    "size": "its file had reached the size limit",
+    "disk": "the disk was full or too slow",
+}
+
+
+class RequestTrace:
+    """The requests of a run, with all its epochs. A missing or damaged file raises no error: see ``gaps``.
+
+    It is false if it has no requests. Each query returns them in the order in which they were sent.
+    """
+
+    def __init__(self, folder: RunFolder) -> None:
+        self._blocks: list[Block] = []
+        self._notes: list[str] = []
+        self._dropped = Counter[str]()
+        self._is_damaged = False
+        self._origin: int | None = None
+        self._prefix = b""
+        self._requests_in = lru_cache(_CACHED_BLOCKS)(self._expand)
+        for path in buffers_of(folder):  # first, because a run in progress moves requests from here to the files
+            self._load(path, read_buffer)
+        for path in (folder.requests, *sorted(folder.epochs.glob(f"*/{REQUESTS}"))):
+            self._load(path, read_blocks)
+        if self._origin is None and self._blocks:
+            self._notes.append("The trace of requests cannot be used, because it lacks the start time of the run.")
+            self._blocks = []
+
+    def __bool__(self) -> bool:
+        """Whether there are any requests."""
+        return bool(self._blocks)
+
+    def gaps(self) -> list[str]:
+        """Return a sentence for each thing that the trace lacks. Call it last: a query may detect damage."""
+        sentences = list(dict.fromkeys(self._notes))
+        for reason, words in _DROP_REASONS.items():
+            if count := self._dropped[reason]:
+                sentences.append(f"The trace lacks at least {count:,} of the requests, because {words}.")
+        if self._is_damaged:
+            sentences.append("A part of the trace of requests is damaged.")
+        return sentences if sentences or self else [_NO_TRACE]
+
+    def of_operation(self, invocation: Op, completion: Op | None) -> list[TracedRequest]:
+        """Return the requests that an operation caused, also late ones and those in the background.
+
+        The relay knows no processes, so its requests are matched by the timestamps that the completion has. If two
+        operations read at one timestamp and at the same time, both get these reads.
+        """
+        since, until = invocation.time, math.inf if completion is None else completion.time
+        timestamps = set(_timestamps_of(completion)) if completion else set[int]()
+
+        def is_caused(request: TracedRequest) -> bool:
+            if request.relayed and request.type in READ_TYPES:
+                return request.start_ts in timestamps and since <= request.sent <= until
+            is_its_client = request.start_ts in timestamps if request.relayed else request.process == invocation.process
+            return is_its_client and request.began is not None and since <= request.began <= until
+
+        return self._find(self._overlapping(since, until), is_caused)
+
+    def of_transactions(self, timestamps: Iterable[int]) -> list[TracedRequest]:
+        """Return the requests that have one of these timestamps as ``start_ts`` or as ``owner_ts``."""
+        wanted = set(timestamps) - {0}
+        packed = [pack_timestamp(ts) for ts in wanted]
+        return self._find(
+            lambda block: any(ts in block.timestamps for ts in packed),
+            lambda request: request.start_ts in wanted or request.owner_ts in wanted,
+        )
+
+    def between(self, since: int, until: int, keys: Collection[bytes] | None = None) -> list[TracedRequest]:
+        """Return the requests that were sent in this time; with ``keys``, only those that touch one of them."""
+        return self._find(
+            self._overlapping(since, until),
+            lambda request: since <= request.sent <= until and (keys is None or any(map(request.touches, keys))),
+        )
+
+    def faulted(self, since: float = -math.inf, until: float = math.inf) -> list[TracedRequest]:
+        """Return the requests into which we injected a fault, of the whole run or of this time."""
+        overlaps = self._overlapping(since, until)
+        return self._find(
+            lambda block: block.faulted and overlaps(block),
+            lambda request: bool(request.faults) and since <= request.sent <= until,
+        )
+
+    def _load(self, path: Path, read: Callable[[Path], Iterator[Block | None]]) -> None:
+        try:
+            for block in read(path):
+                if block is None:
+                    self._is_damaged = True
+                else:
+                    self._add(block)
+        except FileNotFoundError:
+            pass
+        except OSError as error:
+            self._notes.append(f"{path.name} cannot be read: {error.strerror}.")
+
+    def _add(self, block: Block) -> None:
+        self._dropped.update(block.dropped)
+        if block.requests:
+            self._blocks.append(block)
+        if block.note:
+            self._notes.append(block.note)
+        if block.origin is not None:
+            self._origin, self._prefix = block.origin, block.prefix
+
+    def _overlapping(self, since: float, until: float) -> Callable[[Block], bool]:
+        origin = self._origin or 0
+        return lambda block: block.first - origin <= until and since <= block.last - origin
+
+    def _find(self, may_have: Callable[[Block], bool], fits: Callable[[TracedRequest], bool]) -> list[TracedRequest]:
+        found: dict[tuple[int, int, int], TracedRequest] = {}
+        for position, block in enumerate(self._blocks):
+            for request in filter(fits, self._requests_in(position) if may_have(block) else ()):
+                identity = (request.sent, request.start_ts, request.owner_ts)
+                if request.answer or identity not in found:  # a request may be stored before and after its answer
+                    found[identity] = request
+        return [found[identity] for identity in sorted(found)]
+
+    def _expand(self, position: int) -> list[TracedRequest]:
+        try:
+            requests = self._blocks[position].unpack()
+        except DAMAGE:
+            self._is_damaged = True
+            return []
+        for request in requests:
+            _restore(request, self._origin or 0, self._prefix)
+        return requests
+
+
+def _restore(request: TracedRequest, origin: int, prefix: bytes) -> None:
+    """Give a stored request the times of the history, and whole keys."""
+
+    def whole(key: bytes | None) -> bytes | None:
+        return None if key is None else prefix + key
+
+    request.sent -= origin
+    if request.began is not None:
+        request.began -= origin
+    request.keys = tuple([prefix + key for key in request.keys])
+    request.primary, request.start, request.end = whole(request.primary), whole(request.start), whole(request.end)
+    if request.answer:
+        request.answer.time -= origin
+        for lock in request.answer.locks:
+            lock.key, lock.primary = whole(lock.key), whole(lock.primary)
+
+
+def _timestamps_of(completion: Op) -> Iterator[int]:
+    """Yield the timestamps of an operation's transactions and snapshots."""
+    earlier = (completion.ext or {}).get("earlier")
+    for details in (completion.value, completion.ext, *(earlier if isinstance(earlier, list) else ())):
+        if isinstance(details, dict):
+            yield from (ts for name in ("start_ts", "read_ts", "ts") if type(ts := details.get(name)) is int and ts)
