@@ -35,6 +35,7 @@ FEED = "feed.jsonl"
 REQUESTS = "requests.bin"
 EXITS = "exits.json"
 REACH = "reach.json"
+RECORDS = "records.json"
 CLIENTS = "clients.log"
 LOGS = "logs"
 ORIGIN = "origin.json"
@@ -66,6 +67,7 @@ class RunFolder:
         self.requests = path / REQUESTS
         self.exits = path / EXITS
         self.reach = path / REACH
+        self.records = path / RECORDS
         self.clients = path / CLIENTS
         self.logs = path / LOGS
         self.origin = self.logs / ORIGIN
