@@ -6,6 +6,7 @@ Such a cluster has a method ``facilities()``. A run reads the result only throug
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
@@ -35,6 +36,8 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         kubernetes: where a Job must carry out the run.
         notes: returns sentences on the configuration, which the user should read before the cluster starts.
         failure: returns why a part of the harness in the cluster has failed, which ends the run; else nothing.
+        postpone_stop: returns a context in which ``stop`` leaves the servers running and reachable, and all calls of
+            ``run`` share one event loop. Its end stops the cluster.
         pruner: frees the memory of a long simulated run.
         reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
     """
@@ -53,6 +56,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     reached: Mapping[str, int] = {}
     notes: Callable[[], Sequence[str]] = tuple
     failure: Callable[[], str] = str
+    postpone_stop: Callable[[], AbstractContextManager[None]] = nullcontext
 
 
 def facilities_of(cluster: Cluster) -> Facilities:

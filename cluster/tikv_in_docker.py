@@ -8,7 +8,7 @@ import shutil
 import socket
 import tempfile
 import time
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Coroutine, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
@@ -67,6 +67,7 @@ from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
+from quorumquake.harness.system.aio import real_time_runner
 
 T = TypeVar("T")
 Origin = Literal["for a run", "to stay", "existing"]
@@ -142,6 +143,7 @@ class DockerCluster(TikvCluster):
         self._logs_since = time.time()
         self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
         self._lock: socket.socket | remote.RemoteLock | None = None
+        self._runner: asyncio.Runner | None = None  # within ``postpone_stop``
         self._created = False  # whether this object created it: another cluster with the same name must not be removed
 
     def set_up_for(self, needs: RunNeeds) -> None:
@@ -240,17 +242,31 @@ class DockerCluster(TikvCluster):
         return [host for host in self.hosts.values() if host.network]
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
-        """Run the coroutine.
-
-        Afterwards, remove the cluster if it was created for this run, even after an interruption.
-        """
+        """Run the coroutine. Outside ``postpone_stop``, then remove the cluster if it was created for this run."""
+        if self._runner is not None:
+            return self._runner.run(main)
         try:
             return super().run(main)
         finally:
-            if self._origin == "for a run" and self._created:
-                # After an interruption, a thread may have created objects that ``stop`` did not see. Now it has ended.
-                remove_cluster(self._engine, self.layout.name)
-                self._engine.close()
+            self._remove_leftovers()
+
+    @contextlib.contextmanager
+    def postpone_stop(self) -> Iterator[None]:
+        """Keep the servers, the relay, the tunnel and the event loop until the block ends, even after ``stop``."""
+        with contextlib.ExitStack() as stack:
+            stack.callback(self._remove_leftovers)
+            runner = self._runner = stack.enter_context(real_time_runner())
+            try:
+                yield
+            finally:
+                self._runner = None
+                runner.run(self._leave())
+
+    def _remove_leftovers(self) -> None:
+        """Remove what a thread has created after an interruption. Call it when the loop and its threads have ended."""
+        if self._origin == "for a run" and self._created:
+            remove_cluster(self._engine, self.layout.name)
+            self._engine.close()
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Return which faults and features this cluster supports, and the reason for each one that it lacks."""
@@ -273,7 +289,11 @@ class DockerCluster(TikvCluster):
         """Return the cluster's optional parts: metrics reader, proxy, node upgrader and configuration messages."""
         notes = tuple if self._origin == "existing" else self.setup.notes
         return msgspec.structs.replace(
-            super().facilities(), upgrades=self.upgrades, notes=notes, failure=lambda: self.relay.failure
+            super().facilities(),
+            upgrades=self.upgrades,
+            notes=notes,
+            failure=lambda: self.relay.failure,
+            postpone_stop=self.postpone_stop,
         )
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
@@ -353,9 +373,13 @@ class DockerCluster(TikvCluster):
         try:
             await (self.zoned.end() if self.zoned else self.delays.end())
         finally:
-            if self._origin == "for a run":
-                await self.undo_start()
-            await self.close()
+            if self._runner is None:
+                await self._leave()
+
+    async def _leave(self) -> None:
+        if self._origin == "for a run":
+            await self.undo_start()
+        await self.close()
 
     async def undo_start(self) -> None:
         """Remove everything that ``start`` has created."""

@@ -266,6 +266,9 @@ class Feature:
     def close(self) -> None:
         """Finish this feature's work after the history was closed, also if the run has failed."""
 
+    async def after_check(self, results: Results, history: History) -> None:
+        """Save evidence from a real TiKV once the verdict is known. The servers still run, but the clients do not."""
+
     # The check and the report.
 
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:

@@ -292,6 +292,9 @@ class RunOptions:
         {}, PAIRS, "Set an option of the workload; may be repeated.", name="workload-opt"
     )
     out: str = output_option("runs", text("DIR"), "Folder for the run folders.")
+    no_keep_data: bool = output_option(
+        False, FLAG, "Do not keep the servers' data in the folder of an invalid run.", needs=DOCKER, off=False
+    )
     trace_url: str = output_option(
         "", TRACE_URL, "Link to the traces of a service, such as http://jaeger:16686/trace/{trace_id}.", off=""
     )

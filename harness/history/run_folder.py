@@ -43,6 +43,8 @@ RESULTS = "results.json"
 REPORT = "report.html"
 LATEST = "latest"
 EPOCHS = "epochs"
+DATA = "data"
+DATA_INDEX = "data.json"
 
 T = TypeVar("T")
 
@@ -74,6 +76,8 @@ class RunFolder:
         self.results = path / RESULTS
         self.report = path / REPORT
         self.epochs = path / EPOCHS
+        self.data = path / DATA
+        self.data_index = path / DATA_INDEX
 
     @property
     def is_long(self) -> bool:

@@ -36,7 +36,7 @@ from quorumquake.harness.history.run_folder import Journal, RunFolder
 from quorumquake.harness.run.phases import all_phases
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.stored import features_of
-from quorumquake.harness.run.tasks import during_run, warn_of_lost_errors
+from quorumquake.harness.run.tasks import during_run, unless_stopped, warn_of_lost_errors
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.harness.system.tuning import batch_scheduling
 from quorumquake.harness.workers.pool import WorkerPool
@@ -55,6 +55,7 @@ class LiveRun:
     Attributes:
         interrupted: whether the user stopped it.
         failure: the error that stopped it.
+        features: those that take part in it.
         warnings: sentences for the results.
         attachments: see ``Run.attach``.
     """
@@ -83,12 +84,12 @@ class LiveRun:
         self.warnings = self._state.warnings
         self.attachments = self._state.attachments
         self._run = Run(features, cluster, workload, plan.schedule, folder, watcher, self._pool, self._state)
-        self._features = self._state.joined = features.join(self._run)
-        self._observers = [each.observe for each in features.having(Feature.observe) if each in self._features]
+        self.features = self._state.joined = features.join(self._run)
+        self._observers = [each.observe for each in features.having(Feature.observe) if each in self.features]
         self._journal = None if folder is None else Journal(folder.journal)
         self._sequenced_until = 0  # with client processes, the history is complete until this time
         self.recorder = self._open_recorder(plan)
-        nemesis_ops = {name: perform for each in self._features for name, perform in each.nemesis_ops().items()}
+        nemesis_ops = {name: perform for each in self.features for name, perform in each.nemesis_ops().items()}
         if plan.selection.kinds or nemesis_ops or isinstance(workload, Inspects):
             self._state.nemesis = NemesisClient(
                 cluster,
@@ -108,7 +109,7 @@ class LiveRun:
         splits = self._workload.split_keys()
         if self._pool is not None:
             warn_of_lost_errors(self._run.warn)  # the loop of the simulated cluster raises such errors
-            await self._unless_stopped(self._start_processes(self._pool, splits))
+            await unless_stopped(self._start_processes(self._pool, splits), self._why_not_begin, self._watcher.tick)
             return
         await self._cluster.start(splits)
         store = self._cluster.store("setup")
@@ -121,10 +122,10 @@ class LiveRun:
         """Carry out and record all operations. Raises EnvironmentFailure if the history cannot be written."""
         run = self._run
         pool = self._pool
-        async with during_run(self._features, self._start_clock) as clock, self._recording() as record:
+        async with during_run(self.features, self._start_clock) as clock, self._recording() as record:
             outcome = await interpret(
                 clock=clock,
-                generator=all_phases(run, self._features),
+                generator=all_phases(run, self.features),
                 open_client=self._open_client if pool is None else pool.open_client,
                 nemesis=run.nemesis,
                 nemesis_threads=run.nemesis.threads if run.nemesis else 0,
@@ -186,7 +187,7 @@ class LiveRun:
     def _close(self) -> None:
         """Close the journal, the recorder and then the features, even if one of them raises an error."""
         with contextlib.ExitStack() as stack:
-            for feature in reversed(self._features):
+            for feature in reversed(self.features):
                 stack.callback(feature.close)
             stack.callback(self.recorder.close)
             if self._journal is not None:
@@ -234,18 +235,8 @@ class LiveRun:
         step("writing the initial values")
         await pool.call("setup")
 
-    async def _unless_stopped(self, starting: Coroutine[Any, Any, None]) -> None:
-        """Await ``starting``, but cancel it and raise EnvironmentFailure if the run is stopped meanwhile."""
-        task = asyncio.create_task(starting)
-        try:
-            while not (await asyncio.wait([task], timeout=0.1))[0]:
-                self._watcher.tick()
-                if self._stop.requested or self._alarm:
-                    raise EnvironmentFailure("the run was stopped before it began")
-        finally:
-            task.cancel()
-            await asyncio.wait([task])
-        await task
+    def _why_not_begin(self) -> str:
+        return "the run was stopped before it began" if self._stop.requested or self._alarm else ""
 
     def _start_clock(self) -> tuple[Clock, int]:
         """Start the clock of the history. Return it, and the wall clock at its time 0 (0 on a simulated cluster)."""
@@ -274,7 +265,7 @@ class LiveRun:
         # Without client processes there is no sequencer, and each entry is recorded at once.
         recorded_until = clock.now() if self._pool is None else self._sequenced_until
         self._watcher.tick()
-        for feature in self._features:
+        for feature in self.features:
             feature.tick(recorded_until)
         return self._stop.requested or self._run.is_stopping(StopMode.ENOUGH) or bool(self._alarm)
 
@@ -292,7 +283,7 @@ class LiveRun:
         folder = self._folder
         if folder is not None:
             rewrite_spec = partial(write_spec, folder, plan.spec, plan.cluster, plan.trace_seed)
-            for feature in self._features:
+            for feature in self.features:
                 if recorder := feature.open_recorder(self._observe, self._epoch_observer, rewrite_spec):
                     return recorder
         encoder = self._workload.encoder()
@@ -302,7 +293,7 @@ class LiveRun:
         return Recorder(folder.history, folder.columns, encoder, observe)
 
     def _epoch_observer(self, epoch: int) -> Observer:
-        return _each_of([observer for feature in self._features if (observer := feature.epoch_observer(epoch))])
+        return _each_of([observer for feature in self.features if (observer := feature.epoch_observer(epoch))])
 
     def _observe(self, op: Op) -> None:
         if self.recorder.ops == 1 and self._folder is not None:

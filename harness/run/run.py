@@ -21,6 +21,7 @@ from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.history.server_exits import read_exits
+from quorumquake.harness.run.held_cluster import HeldCluster
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
@@ -59,15 +60,17 @@ def run(plan: Plan, watcher: Watcher | None = None) -> Finished:
 
 
 def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
-    """Carry out a run in this process, and in an empty folder: set up, run the phases, release, check, report."""
+    """Carry out a run in this process, and in an empty folder: record, check, save the evidence, report."""
     _write_beginning(plan, folder)
-    live = record_run(plan, folder, watcher)
+    with HeldCluster(plan, folder, watcher) as held:  # servers in Docker run until the end of this block
+        live = record_run(plan, folder, watcher)
 
-    watcher.say("checking the history")
-    results, history = check_run(check_of(read_spec(folder)), folder, interrupted=live.interrupted, reuse=True)
+        watcher.say("checking the history")
+        results, history = check_run(check_of(read_spec(folder)), folder, interrupted=live.interrupted, reuse=True)
+        held.save_evidence(live.features, results, history)
     results.warnings += live.warnings
 
-    _report(plan, folder, results, history, live.failure or faults_left(plan.spec, folder))
+    _report(plan, folder, results, history, live.failure or held.failure or faults_left(plan.spec, folder))
     return Finished(folder, results, history, ExitCode(results.exit_code), results.failure)
 
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Sequence
-from typing import Any
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from typing import Any, TypeVar
 
-from quorumquake.harness.core.errors import describe
+from quorumquake.harness.core.errors import EnvironmentFailure, describe
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import Feature
+
+T = TypeVar("T")
 
 
 @contextlib.asynccontextmanager
@@ -35,6 +37,24 @@ async def _cancel(task: asyncio.Task[None]) -> None:
     await asyncio.wait([task])
     if not task.cancelled():
         task.result()
+
+
+async def unless_stopped(work: Coroutine[Any, Any, T], why_stop: Callable[[], str], tick: Callable[[], None]) -> T:
+    """Await ``work``, and call ``tick`` ten times a second meanwhile.
+
+    Raises:
+        EnvironmentFailure: ``why_stop`` has returned a reason, so the work was cancelled.
+    """
+    task = asyncio.create_task(work)
+    try:
+        while not (await asyncio.wait([task], timeout=0.1))[0]:
+            tick()
+            if reason := why_stop():
+                raise EnvironmentFailure(reason)
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+    return await task
 
 
 def warn_of_lost_errors(warn: Callable[[str], None]) -> None:

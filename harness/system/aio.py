@@ -51,9 +51,14 @@ def shield(inner: asyncio.Future[T]) -> asyncio.Future[T]:
     return outer
 
 
+def real_time_runner() -> asyncio.Runner:
+    """Return a runner with a new event loop of the standard library, whatever policy is set."""
+    return asyncio.Runner(loop_factory=asyncio.SelectorEventLoop)
+
+
 def run_in_real_time(main: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine on a new event loop of the standard library, whatever policy is set. An interrupt cancels it."""
-    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+    """Run a coroutine on a new event loop of the standard library. An interrupt cancels it."""
+    with real_time_runner() as runner:
         return runner.run(main)
 
 
