@@ -45,6 +45,7 @@ class WriteRecord(msgspec.Struct, frozen=True, omit_defaults=True):
         commit_ts: for a rollback, its ``start_ts``.
         value: that of a ``Put``, from the record or from the column family ``default``; None if neither has one.
         omitted_before: how many records between this one and the next older one of the list were left out.
+        is_protected: whether it is a rollback that a later one must not replace.
     """
 
     type: str
@@ -52,6 +53,7 @@ class WriteRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     commit_ts: int
     value: StoredValue | None = None
     omitted_before: int = 0
+    is_protected: bool = False
 
 
 class OrphanValue(msgspec.Struct, frozen=True):
@@ -128,6 +130,8 @@ class KeyRecords(msgspec.Struct, frozen=True, omit_defaults=True):
         around: the timestamps of the anomalies' operations, near which records were kept.
         region: PD's view.
         missing: why no replica was asked.
+        ops: the operations of the anomalies that are about this key, numbered as ``Anomaly.ops``.
+        epoch: in a long run, the epoch whose history has ``ops``.
     """
 
     key: bytes
@@ -137,6 +141,8 @@ class KeyRecords(msgspec.Struct, frozen=True, omit_defaults=True):
     region: Region | None = None
     replicas: list[ReplicaRecords] = []
     missing: str = ""
+    ops: list[int] = []
+    epoch: int | None = None
 
 
 class Capture(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -147,7 +153,7 @@ class Capture(msgspec.Struct, frozen=True, omit_defaults=True):
         safe_point: of garbage collection, after the reading: older records may be gone. None if it is unknown.
         keys: those of the most important anomaly first.
         omitted_keys: how many further keys the anomalies have.
-        missing: why there are no keys.
+        missing: why no key has records.
     """
 
     occasion: Occasion
