@@ -32,6 +32,9 @@ class RequestFault(msgspec.Struct, frozen=True, array_like=True):
 DONE_TO_REQUESTS: Final[ContextVar[list[RequestFault]]] = ContextVar("DONE_TO_REQUESTS")
 """Receives the faults of the requests of this task's operation."""
 
+SENDING_PROCESS: Final[ContextVar[int | None]] = ContextVar("SENDING_PROCESS", default=None)
+"""The logical process of this task's operation, for the trace of its requests."""
+
 
 class Disturbed(msgspec.Struct):
     """The request faults that were injected during one round."""

@@ -21,6 +21,7 @@ from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.features.library_blame import LibraryBlame
 from quorumquake.harness.features.pruning import Pruning
 from quorumquake.harness.features.reach import ReachWatch
+from quorumquake.harness.features.request_tracing import RequestTracing
 from quorumquake.harness.features.resources import ResourceWatch, WindDown
 from quorumquake.harness.features.safe_ts import SafeTsReads
 from quorumquake.harness.features.settling.feature import Settling
@@ -51,6 +52,7 @@ FEATURES: list[type[Feature]] = [
     SafeTsReads,  # after Deep and LongValues, so that its snapshots pass their layers
     ReachWatch,  # it ends after LeaderWatch, whose file it reads
     LeaderWatch,
+    RequestTracing,
     ExitWatch,
     LibraryBlame,  # after the features that add verdicts
     Known,  # last, because it may accept the anomalies of all others

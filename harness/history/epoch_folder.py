@@ -26,6 +26,7 @@ from quorumquake.harness.history.run_folder import (
     EPOCHS,
     HISTORY,
     REPORT,
+    REQUESTS,
     RESULTS,
     SPEC,
     RunFolder,
@@ -53,6 +54,7 @@ class EpochFolder:
         self.summary = path / "summary.json"
         self.results = path / RESULTS
         self.report = path / REPORT
+        self.requests = path / REQUESTS
 
     @staticmethod
     def at(path: Path) -> EpochFolder | None:

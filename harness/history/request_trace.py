@@ -11,16 +11,19 @@ from typing import Final
 
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.run_folder import REQUESTS, RunFolder
-from quorumquake.harness.history.trace_file import DAMAGE, Block, buffers_of, pack_timestamp, read_blocks, read_buffer
+from quorumquake.harness.history.trace_file import (
+    DAMAGE,
+    DROP_REASONS,
+    Block,
+    buffers_of,
+    pack_timestamp,
+    read_blocks,
+    read_buffer,
+)
 from quorumquake.harness.history.traced_request import READ_TYPES, TracedRequest
 
 _CACHED_BLOCKS: Final = 64
 _NO_TRACE: Final = "This run has no trace of its requests."
-_DROP_REASONS: Final = {
-    "sender": "their transactions had sent too many",
-    "size": "its file had reached the size limit",
-    "disk": "the disk was full or too slow",
-}
 
 
 class RequestTrace:
@@ -35,7 +38,6 @@ class RequestTrace:
         self._dropped = Counter[str]()
         self._is_damaged = False
         self._origin: int | None = None
-        self._prefix = b""
         self._requests_in = lru_cache(_CACHED_BLOCKS)(self._expand)
         for path in buffers_of(folder):  # first, because a run in progress moves requests from here to the files
             self._load(path, read_buffer)
@@ -52,7 +54,7 @@ class RequestTrace:
     def gaps(self) -> list[str]:
         """Return a sentence for each thing that the trace lacks. Call it last: a query may detect damage."""
         sentences = list(dict.fromkeys(self._notes))
-        for reason, words in _DROP_REASONS.items():
+        for reason, words in DROP_REASONS.items():
             if count := self._dropped[reason]:
                 sentences.append(f"The trace lacks at least {count:,} of the requests, because {words}.")
         if self._is_damaged:
@@ -119,17 +121,17 @@ class RequestTrace:
         if block.note:
             self._notes.append(block.note)
         if block.origin is not None:
-            self._origin, self._prefix = block.origin, block.prefix
+            self._origin = block.origin
 
     def _overlapping(self, since: float, until: float) -> Callable[[Block], bool]:
         origin = self._origin or 0
         return lambda block: block.first - origin <= until and since <= block.last - origin
 
     def _find(self, may_have: Callable[[Block], bool], fits: Callable[[TracedRequest], bool]) -> list[TracedRequest]:
-        found: dict[tuple[int, int, int], TracedRequest] = {}
+        found: dict[tuple[int, ...], TracedRequest] = {}
         for position, block in enumerate(self._blocks):
             for request in filter(fits, self._requests_in(position) if may_have(block) else ()):
-                identity = (request.sent, request.start_ts, request.owner_ts)
+                identity = (request.sent, request.region, request.start_ts, request.owner_ts)
                 if request.answer or identity not in found:  # a request may be stored before and after its answer
                     found[identity] = request
         return [found[identity] for identity in sorted(found)]
@@ -140,26 +142,14 @@ class RequestTrace:
         except DAMAGE:
             self._is_damaged = True
             return []
+        origin = self._origin or 0
         for request in requests:
-            _restore(request, self._origin or 0, self._prefix)
+            request.sent -= origin
+            if request.began is not None:
+                request.began -= origin
+            if request.answer:
+                request.answer.time -= origin
         return requests
-
-
-def _restore(request: TracedRequest, origin: int, prefix: bytes) -> None:
-    """Give a stored request the times of the history, and whole keys."""
-
-    def whole(key: bytes | None) -> bytes | None:
-        return None if key is None else prefix + key
-
-    request.sent -= origin
-    if request.began is not None:
-        request.began -= origin
-    request.keys = tuple([prefix + key for key in request.keys])
-    request.primary, request.start, request.end = whole(request.primary), whole(request.start), whole(request.end)
-    if request.answer:
-        request.answer.time -= origin
-        for lock in request.answer.locks:
-            lock.key, lock.primary = whole(lock.key), whole(lock.primary)
 
 
 def _timestamps_of(completion: Op) -> Iterator[int]:
@@ -167,4 +157,4 @@ def _timestamps_of(completion: Op) -> Iterator[int]:
     earlier = (completion.ext or {}).get("earlier")
     for details in (completion.value, completion.ext, *(earlier if isinstance(earlier, list) else ())):
         if isinstance(details, dict):
-            yield from (ts for name in ("start_ts", "read_ts", "ts") if type(ts := details.get(name)) is int and ts)
+            yield from (ts for name in ("start_ts", "ts") if type(ts := details.get(name)) is int and ts)

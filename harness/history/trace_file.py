@@ -23,9 +23,15 @@ MARKER: Final = b"\xc1qqtrace1"  # precedes each block, so that a torn block cos
 FILE_BYTES: Final = 128 << 20  # a file of this size takes no further requests
 PAGE_BYTES: Final = 256 << 10  # a buffer has pages of this size, and a block has the requests of one page at most
 PAGES: Final = 4
+DROP_REASONS: Final = {  # in the order of their counters, which follow the pages
+    "sender": "their transactions had sent too many",
+    "size": "its file had reached the size limit",
+    "disk": "the disk was full or too slow",
+}
 DAMAGE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, zlib.error, struct.error)
 
 _LENGTH: Final = struct.Struct("<I")
+_COUNTERS: Final = struct.Struct(f"<{len(DROP_REASONS)}Q")
 _ARRAY: Final = b"\xdd"  # in msgpack, it starts an array whose size follows in four bytes
 _decode_requests: Final = msgspec.msgpack.Decoder(list[TracedRequest]).decode
 
@@ -40,7 +46,6 @@ class Block(msgspec.Struct, omit_defaults=True):
     faulted: bool = False  # whether any of the requests has a fault
     dropped: dict[str, int] = {}  # how many requests were left out, by the reason
     origin: int | None = None  # time 0 of the history
-    prefix: bytes = b""  # of the run's keys, which the requests omit; it comes with ``origin``
     note: str = ""  # a sentence about something that the trace lacks
 
     def unpack(self) -> list[TracedRequest]:
@@ -79,10 +84,15 @@ def buffers_of(folder: RunFolder) -> list[Path]:
 
 
 def read_buffer(path: Path) -> Iterator[Block | None]:
-    """Yield a block for each page of a buffer that has requests, and None for each damaged page. Raises OSError."""
+    """Yield the requests and the counters of a buffer as blocks, and None for each damaged page. Raises OSError."""
     with open_regular(path) as file:
         pages = [file.read(PAGE_BYTES) for _ in range(PAGES)]
-    for page in filter(None, pages):
+        counters = file.read(_COUNTERS.size)
+    if len(counters) < _COUNTERS.size:  # its program has not begun to use it
+        return
+    if any(counters):
+        yield Block(dropped=dict(zip(DROP_REASONS, _COUNTERS.unpack(counters), strict=True)))
+    for page in pages:
         try:
             if records := _records_in(page):
                 yield block_of(_ARRAY + len(records).to_bytes(4) + b"".join(records))

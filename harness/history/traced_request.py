@@ -11,7 +11,7 @@ READ_TYPES: Final = ("Get", "BatchGet", "Scan", "BufferBatchGet")
 
 
 class MetLock(msgspec.Struct, omit_defaults=True, gc=False):
-    """A lock in a store's answer. A key is None if it does not belong to the run."""
+    """A lock in a store's answer. A key is None if it is not below ``qq/``."""
 
     start_ts: int = 0
     key: bytes | None = None
@@ -32,10 +32,11 @@ class StoreAnswer(msgspec.Struct, omit_defaults=True, gc=False):
             may not have carried it out. ``NotSent``: it never left.
         detail: more about the error, such as the reason of a conflict.
         action: what CheckTxnStatus did, in TiKV's words: ``TTLExpireRollback``, ``MinCommitTSPushed``, ``NoAction``.
-        status: what CheckTxnStatus or CheckSecondaryLocks says of the owner: ``locked``, ``committed`` or
+        status: what CheckTxnStatus, CheckSecondaryLocks or Cleanup says of the owner: ``locked``, ``committed`` or
             ``rolled-back``; empty if it says none of these.
         locks: the first locks that the request met or checked.
-        commit_ts: of a one-phase commit, of the checked owner, or of the write that caused a conflict.
+        commit_ts: of a one-phase commit, of the checked owner, or of the write that caused a conflict (also
+            if a fair lock was granted despite it).
         min_commit_ts: of an async prewrite (0: TiKV fell back to two phases), or of ``CommitTsExpired``.
         conflict_ts: the start_ts of the other transaction in a conflict or a deadlock.
         safe_ts: of ``DataIsNotReady``.
@@ -70,7 +71,7 @@ class TracedRequest(msgspec.Struct, omit_defaults=True, gc=False):
         start_ts: the sender's start_ts, or the timestamp of its snapshot. A read reads at it.
         owner_ts: the start_ts of the transaction whose locks it checks or resolves.
         keys: its first keys; ``more_keys`` counts the others. A ResolveLock without keys covers its region.
-        start, end: the lower and upper bound of a scan; None where it goes beyond the run's keys.
+        start, end: the lower and upper bound of a scan; None where it goes beyond ``qq/``.
         commit_ts: of Commit or ResolveLock. A ResolveLock without it rolls back.
         current_ts: by which CheckTxnStatus judges whether the lock has expired.
         ignored_locks: a read passes the locks of these transactions, as rolled back or pushed above its timestamp.

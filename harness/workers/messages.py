@@ -35,6 +35,7 @@ class Job(msgspec.Struct, frozen=True):
         wrappers: the features that wrap the stores, by ``harness.feature.names_of``.
         spec: the spec for these features, without a scenario's faults and operations; None without such features.
         driver: the driver to use instead of ``client``.
+        trace: the path of the trace of requests; empty: there is none.
     """
 
     workload: str
@@ -50,6 +51,7 @@ class Job(msgspec.Struct, frozen=True):
     wrappers: Sequence[str] = ()
     spec: RunSpec | None = None
     driver: Driver | None = None
+    trace: str = ""
 
 
 # From the harness to a client process.

@@ -126,6 +126,10 @@ class WorkerPool:
 
     # Starting and ending.
 
+    def trace_requests(self, path: Path) -> None:
+        """Let the clients append their requests to this file. Call it before ``start``."""
+        self._job = msgspec.structs.replace(self._job, trace=str(path.absolute()))
+
     async def start(
         self,
         addresses: tuple[str, ...],

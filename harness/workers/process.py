@@ -22,7 +22,7 @@ import uvloop
 
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.api.requests import DONE_TO_REQUESTS
+from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, SENDING_PROCESS
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.sql.store import SqlStore
@@ -63,8 +63,8 @@ def _store_openers(job: messages.Job) -> Openers:
     """Return what opens the clients of the workload, and those of the harness. They differ only with a driver."""
     settings = (job.addresses, job.deadline_ns / SECOND - SPARE_S, job.routes, job.access)
     if job.driver:
-        return divided_openers(job.driver, *settings)
-    opener = store_opener(job.client, *settings) if job.session is None else partial(SqlStore, job.session)
+        return divided_openers(job.driver, *settings, trace=job.trace)
+    opener = partial(SqlStore, job.session) if job.session else store_opener(job.client, *settings, trace=job.trace)
     return Openers(opener, opener, opener)
 
 
@@ -256,6 +256,7 @@ class ClientProcess(Framed):
 
     async def _carry_out(self, process: _LogicalProcess, op: Op, deadline_percent: int) -> None:
         COMMIT_DEADLINE.set(deadline_percent)
+        SENDING_PROCESS.set(process.number)
         DONE_TO_REQUESTS.set(faults := [])
         NOTED_MISTAKES.set(mistakes := [])
         started = process.started = time.monotonic_ns()

@@ -10,7 +10,7 @@ import pytest
 from quorumquake.harness.core.verdict import Results
 
 BENCHMARKS = Path(__file__).resolve().parents[2] / "benchmarks"
-NEEDS_A_CLUSTER = {"bench_client_go", "bench_deep_run", "bench_driver", "bench_sql", "bench_throughput"}
+NEEDS_A_CLUSTER = {"bench_client_go", "bench_deep_run", "bench_driver", "bench_sql", "bench_throughput", "bench_trace"}
 SMALL = {
     "bench_check": ["200"],
     "bench_cycles": ["200"],

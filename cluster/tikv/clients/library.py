@@ -107,6 +107,8 @@ def store_opener(
     txn_timeout_s: float | None = None,
     routes: Sequence[str] = (),
     access: Access = PLAIN,
+    *,
+    trace: str = "",
 ) -> OpenStore:
     """Return a function that opens clients of the cluster whose PD listens at ``addresses``.
 
@@ -116,6 +118,7 @@ def store_opener(
         txn_timeout_s: the time limit of a transaction; tikv-client only limits each request.
         routes: ``SERVER=PROXY`` for each server that is reached through a proxy; only for client-go.
         access: the certificates and the keyspace.
+        trace: the file to which client-go appends its requests; empty: none.
 
     Raises:
         UsageError: the library cannot connect in that way.
@@ -123,7 +126,7 @@ def store_opener(
     """
     require_access(library, access)
     if library == CLIENT_GO:
-        return GoStores(addresses, txn_timeout_s, routes, access).open
+        return GoStores(addresses, txn_timeout_s, routes, access, trace_options=[f"-trace={trace}"]).open
     return partial(tikv_client.TikvStore, addresses)
 
 
@@ -136,15 +139,24 @@ class Openers(NamedTuple):
 
 
 def divided_openers(
-    driver: Driver, addresses: Sequence[str], txn_timeout_s: float, routes: Sequence[str], access: Access
+    driver: Driver,
+    addresses: Sequence[str],
+    txn_timeout_s: float,
+    routes: Sequence[str],
+    access: Access,
+    *,
+    trace: str = "",
 ) -> Openers:
     """Return the functions that open clients of a driver, and of the pinned client-go; see ``store_opener``."""
-    pinned = GoStores(addresses, txn_timeout_s, routes, access)
+    # Our program with a checkout traces its own requests, because only it knows their faults.
+    tracing = f"-trace={trace}"
+    trace_options = [tracing] if driver.facts.has_own_faults else [tracing, "-trace-wire"]
+    pinned = GoStores(addresses, txn_timeout_s, routes, access, trace_options=trace_options)
     with_relay = pinned if driver.facts.has_relay else None
-    settings = (driver.command, addresses, txn_timeout_s, access, with_relay)
+    settings = (addresses, txn_timeout_s, access, with_relay)
     if not driver.facts.has_own_faults:
-        return Openers(WatchedStores(*settings).open, pinned.open, pinned.open)
-    watched = WatchedGoStores(*settings)
+        return Openers(WatchedStores(driver.command, *settings).open, pinned.open, pinned.open)
+    watched = WatchedGoStores([*driver.command, tracing], *settings)
     return Openers(watched.open, pinned.open, watched.open)
 
 

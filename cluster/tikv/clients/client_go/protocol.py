@@ -10,6 +10,7 @@ from quorumquake.cluster.tikv.clients.driver.protocol import Reply, Request
 class GoRequest(Request):
     """A request for an operation that only our Go program has."""
 
+    process: int | None = None  # the logical process whose operation this is, for the trace
     replica: int = 0  # which of each region's replicas to read, by its number
     address: str = ""  # the address of the store to ask
     route: bytes = b""  # a region, its epoch and a peer, as client-go encodes them

@@ -9,7 +9,7 @@ import msgspec
 
 from quorumquake.cluster.api import ReadFrom, errors
 from quorumquake.cluster.api.feed import FeedLock
-from quorumquake.cluster.api.requests import Disturbed
+from quorumquake.cluster.api.requests import SENDING_PROCESS, Disturbed
 from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
@@ -17,7 +17,7 @@ from quorumquake.cluster.tikv.clients.client_go.feed import GoSubscription
 from quorumquake.cluster.tikv.clients.client_go.protocol import GoReply, GoRequest
 from quorumquake.cluster.tikv.clients.client_go.safe_replica import GoReplicaSnapshot, SafeReplica
 from quorumquake.cluster.tikv.clients.driver.process import DriverEnded
-from quorumquake.cluster.tikv.clients.driver.protocol import Request
+from quorumquake.cluster.tikv.clients.driver.protocol import BEGIN, CALL_TIMEOUT_S, Request
 from quorumquake.cluster.tikv.clients.driver.store import DriverRawStore, DriverStore, DriverStores
 from quorumquake.cluster.tikv.clients.driver.transactions import DriverSnapshot
 from quorumquake.harness.core.settling import SweptLock
@@ -32,6 +32,7 @@ class GoStores(DriverStores):
         addresses, txn_timeout_s, access: see ``DriverStores``.
         routes: ``SERVER=PROXY`` for each server that is reached through a proxy.
         command: our program as built against a checkout; empty: with the pinned client-go.
+        trace_options: the options of the program that make it trace requests.
 
     Raises:
         EnvironmentFailure: client-go is not built yet, and cannot be built.
@@ -46,11 +47,13 @@ class GoStores(DriverStores):
         routes: Sequence[str] = (),
         access: Access = PLAIN,
         command: Sequence[str] = (),
+        *,
+        trace_options: Sequence[str] = (),
     ) -> None:
         self._is_pinned = not command
         program = command or [str(build_program())]
         options = Access(zone=access.zone, names=access.names).words()  # ``hello`` has the others
-        super().__init__([*program, *options, *routes], addresses, txn_timeout_s, access)
+        super().__init__([*program, *options, *trace_options, *routes], addresses, txn_timeout_s, access)
 
     def open(self, before_commit: Callable[[], None] = lambda: None) -> GoStore:
         """Return a new client. It calls ``before_commit`` right before it sends a commit."""
@@ -65,6 +68,14 @@ class GoStores(DriverStores):
 
 class GoStore(DriverStore):
     """A client with its own connections and region cache. See ``cluster.api.Store``."""
+
+    def request(
+        self, op: str, txn: int = 0, timeout_s: float = CALL_TIMEOUT_S, kind: type[Request] = Request, **fields: Any
+    ) -> Request:
+        """Build a request. It names its logical process for the trace, unless its transaction has done so."""
+        if op == BEGIN or not txn:
+            kind, fields["process"] = GoRequest, SENDING_PROCESS.get()
+        return super().request(op, txn, timeout_s, kind, **fields)
 
     def ask(self, op: str, **fields: Any) -> Awaitable[GoReply]:
         """Send a request that belongs to no transaction and may have the fields of ``GoRequest``; return its reply."""

@@ -25,11 +25,16 @@ func useAccess(arguments []string) []string {
 	flags.BoolVar(&given.raw, "raw", false, "make no transactional call")
 	flags.StringVar(&fuzzPrefix, "fuzz", "", "carry out the programs of `quorumquake fuzz` below this prefix")
 	flags.BoolVar(&ownCluster, "own-cluster", false, "these programs may split and merge regions, and move leaders")
+	trace := flags.String("trace", "", "file to which the requests of all clients are appended")
+	tracesWire := flags.Bool("trace-wire", false, "also append the requests that another driver sends through the wire")
 	known := names{}
 	flags.Func("name", "NAME=ADDRESS of a server that this machine does not know by its name", known.add)
 	flags.Parse(arguments)
 	if len(known) > 0 {
 		net.DefaultResolver = known.resolver(net.DefaultResolver)
+	}
+	if *trace != "" {
+		useTrace(*trace, *tracesWire)
 	}
 	given.use()
 	return flags.Args()

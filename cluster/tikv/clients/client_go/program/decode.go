@@ -94,6 +94,9 @@ func (r *request) readAddition(d *decoder, name []byte) {
 	switch string(name) {
 	case "deadline_percent":
 		r.deadlinePercent = take(d, msgp.ReadIntBytes)
+	case "process":
+		process := take(d, msgp.ReadIntBytes)
+		r.process = &process
 	case "replica":
 		r.replica = take(d, msgp.ReadIntBytes)
 	case "address":

@@ -19,7 +19,17 @@ var committedBy = map[string]string{
 // encoder writes the fields of a map in msgpack, except those that are 0 or empty.
 type encoder struct {
 	out   []byte
+	start int // of the map in `out`
 	count uint16
+}
+
+// mapAfter starts a map behind these bytes.
+func mapAfter(out []byte) encoder { return encoder{out: append(out, map16, 0, 0), start: len(out)} }
+
+// encoded returns all bytes, up to the last field so far.
+func (e *encoder) encoded() []byte {
+	binary.BigEndian.PutUint16(e.out[e.start+1:], e.count)
+	return e.out
 }
 
 // field starts a field, and returns the bytes to which its value must be appended.
@@ -31,6 +41,12 @@ func (e *encoder) field(name string) []byte {
 func (e *encoder) number(name string, value uint64) {
 	if value != 0 {
 		e.out = msgp.AppendUint64(e.field(name), value)
+	}
+}
+
+func (e *encoder) flag(name string, value bool) {
+	if value {
+		e.out = msgp.AppendBool(e.field(name), true)
 	}
 }
 
@@ -73,7 +89,8 @@ func appendFault(out []byte, f requestFault) []byte {
 }
 
 func (r *reply) append(out []byte) []byte {
-	e := &encoder{out: append(out, map16, 0, 0)}
+	fields := mapAfter(out)
+	e := &fields
 	e.number("id", r.id)
 	e.text("error", r.word)
 	e.text("message", r.message)
@@ -88,9 +105,7 @@ func (r *reply) append(out []byte) []byte {
 	} else {
 		putList(e, "values", r.values, appendValue)
 	}
-	if r.swapped {
-		e.out = msgp.AppendBool(e.field("swapped"), true)
-	}
+	e.flag("swapped", r.swapped)
 	if r.isHello {
 		e.number("version", protocolVersion)
 		e.text("library", "client-go")
@@ -98,8 +113,7 @@ func (r *reply) append(out []byte) []byte {
 		putList(e, "can", capabilities, msgp.AppendString)
 	}
 	r.putAdditions(e)
-	binary.BigEndian.PutUint16(e.out[len(out)+1:], e.count)
-	return e.out
+	return e.encoded()
 }
 
 // putAdditions writes the fields that other drivers lack.

@@ -81,7 +81,8 @@ type request struct {
 	access       access
 
 	// Our additions.
-	deadlinePercent int // of the usual duration of a commit
+	deadlinePercent int  // of the usual duration of a commit
+	process         *int // the logical process whose operation this is, for the trace
 	replica         int
 	address         string
 	route           []byte

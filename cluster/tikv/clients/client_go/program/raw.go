@@ -48,7 +48,7 @@ func (c *client) connectRaw() (*rawkv.Client, error) {
 	// rawkv does not reveal its RPC client, which has no connections yet. So an equal one replaces it.
 	codec := raw.GetPDClient().(*tikv.CodecPDClient).GetCodec()
 	rpc := tikv.NewRPCClient(tikv.WithSecurity(security), tikv.WithCodec(codec))
-	c.faulty = &faultyClient{Client: rpc}
+	c.faulty = &faultyClient{Client: rpc, tracer: newTracer(false)}
 	rawkv.ClientProbe{Client: raw}.SetRPCClient(rawWitness{c.faulty})
 	c.raw = raw.SetAtomicForCAS(true)
 	return c.raw, nil

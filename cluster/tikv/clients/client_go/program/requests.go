@@ -46,12 +46,17 @@ const errAbandoned = steps.Abandonment("the fault `requests` abandoned the trans
 // answer. client-go uses SendRequestAsync only with an option that we do not set.
 type faultyClient struct {
 	tikv.Client
+	tracer  *tracer
 	writers sync.Map // the *witness of each transaction by its start_ts
 }
 
-// follow lets the faults find a transaction by the requests that client-go sends for it in the background.
+// follow lets the faults and the trace find a transaction by its requests in the background.
 func (c *faultyClient) follow(startTS uint64, w *witness) {
-	if c != nil && faults.used.Load() {
+	if c == nil {
+		return
+	}
+	c.tracer.begin(w.sender)
+	if faults.used.Load() {
 		c.writers.Store(startTS, w)
 		time.AfterFunc(planLifetime, func() { c.writers.CompareAndDelete(startTS, w) })
 	}
@@ -72,81 +77,98 @@ func (c *faultyClient) witnessOf(ctx context.Context, info steps.RequestInfo) *w
 func (c *faultyClient) SendRequest(
 	ctx context.Context, store string, req *tikvrpc.Request, timeout time.Duration,
 ) (*tikvrpc.Response, error) {
+	traced := c.tracer.attempt(ctx, req)
 	if !faults.used.Load() || requestNames[req.Type] == "" {
-		return c.Client.SendRequest(ctx, store, req, timeout)
+		return c.send(ctx, traced, store, req, timeout)
 	}
 	if faults.on.Load() { // not always: the final reads may be long
 		timeout = min(timeout, attemptTimeout)
 	}
 	info := requestInfo(req)
 	w := c.witnessOf(ctx, info)
+	note := func(fault string, took time.Duration) {
+		w.faultPlan.note(fault, info, took)
+		traced.faults = append(traced.faults, tracedFault{fault, took})
+	}
 	var fault string
 	var wait time.Duration
 	faults.whileOn(func() {
 		if fault, wait = w.faultPlan.next(info); fault == "delayed" || fault == "abandoned" {
-			w.faultPlan.note(fault, info, wait)
+			note(fault, wait)
 		}
 	})
 	if fault == "delayed" {
 		sleep(ctx, wait)
 	}
 	if held := faults.hold(ctx, info.Name, req.RegionId, store); held > 0 {
-		w.faultPlan.note("delayed", info, held)
+		note("delayed", held)
 	}
 	switch {
 	case w.faultPlan.isAbandoned.Load():
-		return nil, errAbandoned
+		return nil, traced.noteUnsent(store, req, errAbandoned)
 	case ctx.Err() != nil:
-		return nil, ctx.Err()
+		return nil, traced.noteUnsent(store, req, ctx.Err())
 	}
 	isOn := faults.whileOn(func() {
 		if ms := w.faultPlan.lifetimeMS.Load(); ms > 0 && steps.ShortenLocks(req, ms) {
-			w.faultPlan.note("brief-lock", info, time.Duration(ms)*time.Millisecond)
+			note("brief-lock", time.Duration(ms)*time.Millisecond)
 		}
 		if fault == "late" || fault == "lost" {
 			w.noteUnanswered(req)
-			w.faultPlan.note(fault, info, wait)
+			note(fault, wait)
 		}
 	})
 	switch {
 	case isOn && fault == "late":
-		c.sendLate(w, store, copyOf(req), wait)
+		c.sendLate(w, traced, store, copyOf(req), wait)
 		return nil, errNoAnswer
 	case isOn && fault == "lost":
-		return nil, c.sendAndLoseAnswer(ctx, store, req, timeout)
+		return nil, c.sendAndLoseAnswer(ctx, traced, store, req, timeout)
 	}
-	if resp := c.askFormerLeader(ctx, w, info, req); resp != nil {
+	if resp := c.askFormerLeader(ctx, w, traced, info, req); resp != nil {
 		return resp, nil
 	}
-	resp, err := c.Client.SendRequest(ctx, store, req, timeout)
+	resp, err := c.send(ctx, traced, store, req, timeout)
 	if info.Is("prewrite", "commit", "write") && isServed(resp, err) { // only the true leader can serve these
 		faults.noteLeader(req.RegionId, replica{store, req.Peer})
 	}
 	return resp, err
 }
 
+// send sends a request without any further fault, and records it in the trace.
+func (c *faultyClient) send(
+	ctx context.Context, traced attempt, store string, req *tikvrpc.Request, timeout time.Duration,
+) (*tikvrpc.Response, error) {
+	entries := traced.start(store, req)
+	resp, err := c.Client.SendRequest(ctx, store, req, timeout)
+	traced.finish(entries, resp, err)
+	return resp, err
+}
+
 // sendAndLoseAnswer sends a request, and hides its answer from client-go and from the witness. It always returns an error.
 func (c *faultyClient) sendAndLoseAnswer(
-	ctx context.Context, store string, req *tikvrpc.Request, timeout time.Duration,
+	ctx context.Context, traced attempt, store string, req *tikvrpc.Request, timeout time.Duration,
 ) error {
 	unwatched, cancel := context.WithCancel(context.Background()) // `ctx` has the witness
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	if _, err := c.Client.SendRequest(unwatched, store, req, timeout); err != nil {
+	if _, err := c.send(unwatched, traced, store, req, timeout); err != nil {
 		return err
 	}
 	return errNoAnswer
 }
 
 // sendLate sends a request that client-go has given up, on the same connection as all others.
-func (c *faultyClient) sendLate(w *witness, store string, req *tikvrpc.Request, wait time.Duration) {
+func (c *faultyClient) sendLate(w *witness, traced attempt, store string, req *tikvrpc.Request, wait time.Duration) {
 	faults.underWay.Add(1)
 	time.AfterFunc(wait, func() {
 		defer faults.underWay.Add(-1)
 		ctx, cancel := context.WithTimeout(context.Background(), lateTimeout)
 		defer cancel()
-		if !w.faultPlan.isAbandoned.Load() {
-			_, _ = c.Client.SendRequest(ctx, store, req, lateTimeout)
+		if w.faultPlan.isAbandoned.Load() {
+			_ = traced.noteUnsent(store, req, errAbandoned)
+		} else {
+			_, _ = c.send(ctx, traced, store, req, lateTimeout)
 		}
 	})
 }
@@ -154,7 +176,7 @@ func (c *faultyClient) sendLate(w *witness, store string, req *tikvrpc.Request, 
 // askFormerLeader sends some reads where a client with an old region cache would send them. It returns nil if that store
 // does not serve the read; then no client asks it again.
 func (c *faultyClient) askFormerLeader(
-	ctx context.Context, w *witness, info steps.RequestInfo, req *tikvrpc.Request,
+	ctx context.Context, w *witness, traced attempt, info steps.RequestInfo, req *tikvrpc.Request,
 ) *tikvrpc.Response {
 	if w.faultPlan.isRelayed {
 		return nil
@@ -167,7 +189,8 @@ func (c *faultyClient) askFormerLeader(
 	astray.Peer = former.(replica).peer
 	brief, cancel := context.WithTimeout(ctx, stayTimeout)
 	defer cancel()
-	resp, err := c.Client.SendRequest(brief, former.(replica).store, astray, stayTimeout)
+	traced.faults = append(traced.faults, tracedFault{name: "former-leader"})
+	resp, err := c.send(brief, traced, former.(replica).store, astray, stayTimeout)
 	if !isServed(resp, err) {
 		faults.former.Delete(req.RegionId)
 		return nil

@@ -136,13 +136,13 @@ func readSafeReplica(ctx context.Context, kv *txnkv.Client, r *request, answer *
 func (t staleTarget) batchGet(
 	ctx context.Context, kv *txnkv.Client, keys [][]byte, ts uint64, timeout time.Duration,
 ) (*kvrpcpb.BatchGetResponse, error) {
-	sender := kv.GetTiKVClient()
-	if faulty, ok := sender.(*faultyClient); ok {
-		sender = faulty.Client
+	faulty, ok := kv.GetTiKVClient().(*faultyClient)
+	if !ok {
+		faulty = &faultyClient{Client: kv.GetTiKVClient()}
 	}
 	req := tikvrpc.NewRequest(tikvrpc.CmdBatchGet, &kvrpcpb.BatchGetRequest{Keys: keys, Version: ts}, t.route)
 	tikvrpc.AttachContext(req, req.Context)
-	resp, err := sender.SendRequest(ctx, t.address, req, timeout)
+	resp, err := faulty.send(ctx, faulty.tracer.attempt(ctx, req), t.address, req, timeout)
 	if err != nil {
 		return nil, err
 	}

@@ -97,7 +97,7 @@ func refuse(_ context.Context, r *request, _ *reply) error {
 // answer calls `work` with the time limit of the request, and sends its reply if one is wanted. Not everything in
 // client-go heeds a time limit, so it leaves work behind that takes too long.
 func (s *server) answer(parent context.Context, r *request, work operation) {
-	ctx, cancel := context.WithTimeout(parent, time.Duration(r.timeout)*time.Millisecond)
+	ctx, cancel := context.WithTimeout(withSender(parent, r), time.Duration(r.timeout)*time.Millisecond)
 	defer cancel()
 	done := make(chan *reply, 2)
 	go func() {
@@ -149,7 +149,7 @@ func (c *client) connect() (_ *txnkv.Client, err error) {
 
 // wrap lets all requests of the connection pass the faults.
 func (c *client) wrap() {
-	c.faulty = &faultyClient{Client: steps.WithKeyedRollbacks(c.kv.GetTiKVClient())}
+	c.faulty = &faultyClient{Client: steps.WithKeyedRollbacks(c.kv.GetTiKVClient()), tracer: newTracer(false)}
 	c.kv.SetTiKVClient(c.faulty)
 }
 
@@ -167,7 +167,7 @@ func timestamp(ctx context.Context, kv *txnkv.Client, _ *request, answer *reply)
 }
 
 func readSnapshot(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) error {
-	reads := &reader{}
+	reads := &reader{witness: witness{sender: senderIn(ctx)}}
 	reads.open(kv, kv.GetSnapshot(r.ts), r.flags)
 	defer reads.witness.report(answer, true)
 	return reads.read(ctx, r, answer)

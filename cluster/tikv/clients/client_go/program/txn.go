@@ -54,6 +54,7 @@ func (t *txn) inOrder(work operation) operation {
 // begin takes the start_ts. Its caller has locked `turn`.
 func (t *txn) begin(r *request) {
 	defer t.turn.Unlock()
+	t.witness.sender = &sender{process: r.process, began: monotonicNS()}
 	ctx, cancel := context.WithTimeout(t.ctx, time.Duration(r.timeout)*time.Millisecond)
 	defer cancel()
 	if t.connection, t.failure = t.client.connect(); t.failure != nil {
@@ -64,6 +65,7 @@ func (t *txn) begin(r *request) {
 		return
 	}
 	t.witness.faultPlan.startTS = t.forUpdateTS
+	t.witness.sender.startTS = t.forUpdateTS
 	t.client.faulty.follow(t.forUpdateTS, &t.witness)
 	t.failure = t.start(t.forUpdateTS, r.flags)
 }

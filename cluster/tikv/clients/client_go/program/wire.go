@@ -16,6 +16,7 @@ import (
 type wire struct {
 	fronts relay.Fronts
 	book   *ledger
+	tracer *tracer
 }
 
 var theWire = newWire()

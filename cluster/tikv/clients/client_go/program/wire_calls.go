@@ -142,10 +142,10 @@ func (w *wire) pass(ctx context.Context, store string, body relay.Message, call 
 	}
 	e := w.book.arrive(store, req)
 	if e == nil {
-		return nil, errEnded
+		return nil, w.tracer.attempt(ctx, req).noteUnsent(store, req, errEnded)
 	}
-	sender := &faultyClient{Client: &lastHop{book: w.book, call: call, exchange: e}}
-	resp, err := sender.SendRequest(interceptor.WithRPCInterceptor(ctx, e.faults), store, req, 0)
+	faulty := &faultyClient{Client: &lastHop{book: w.book, call: call, exchange: e}, tracer: w.tracer}
+	resp, err := faulty.SendRequest(interceptor.WithRPCInterceptor(ctx, e.faults), store, req, 0)
 	w.book.deliver(e, req, resp, err)
 	if errors.Is(err, errNoAnswer) {
 		return nil, status.Error(codes.Unavailable, err.Error())

@@ -24,6 +24,7 @@ type source struct{ store, servedAs string }
 type witness struct {
 	leads     func(*tikvrpc.Request) bool // whether the receiver of a request leads the region
 	faultPlan txnFaultPlan                // the faults of the transaction's requests
+	sender    *sender                     // for the trace; nil: the context of a request names it
 	mu        sync.Mutex
 	reads     []source
 	lock      *kvrpcpb.LockInfo // the lock of another transaction that the last request has met; nil: none
