@@ -1,0 +1,52 @@
+"""The story of a server that ended by itself: its panic, the backtrace, and the last events of the region."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.harness.core.text import instant, printable
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.faults import InjectedFault, in_force
+from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.reports.node_logs import NodeLogs
+from quorumquake.reports.story.events import region_events, region_lines
+from quorumquake.reports.story.faults import split_faults
+from quorumquake.reports.story.model import Crash, Story
+
+_BEFORE_NS: Final = 10 * SECOND  # in which a fault may have prepared the crash
+_EVENTS: Final = 6
+_LINES: Final = 40
+_FRAMES: Final = 120  # lines of a backtrace
+_REGION: Final = re.compile(r"\bregion(?:[ _]id)?[ =:]+(\d{1,18})\b")
+_BACKTRACE: Final = re.compile(r'\[(?:backtrace|stack)="(.*?)(?:"\]|$)')
+_ESCAPED_QUOTE: Final = re.compile(r'\\+"')
+
+
+def add_crash(story: Story, end: ServerExit, faults: Sequence[InjectedFault], logs: NodeLogs | None) -> None:
+    """Fill a story with the evidence on a server's exit."""
+    panic = _ESCAPED_QUOTE.sub('"', end.cause_line or end.reason)
+    story.sentence = f"{end.describe()}{end.describe_end()}."
+    story.crash = Crash(end.node, printable(panic, 1_000), _backtrace(end))
+    regions = [int(number) for number in _REGION.findall(panic)[:1]]
+    lines = region_lines(logs, regions, end.time)
+    story.logs = lines[-_LINES:]
+    story.steps = [event.step(is_central=True) for event in region_events(lines)[-_EVENTS:]]
+    recent = in_force(faults, end.time - _BEFORE_NS, end.time)
+    story.touching, story.coinciding = split_faults(recent[::-1], regions, [end.node])
+    losses = [each for each in recent if each.kind.endswith("power-loss") and end.node in each.targets and each.verified]
+    if losses and end.failed_starts:
+        when = instant(losses[-1].start_ns)
+        story.observed = [f"{end.node} had lost power at {when}, which discards all writes that it had not synced."]
+        story.inferred = [f"{end.node} seems to depend on data that it had not synced to its disk."]
+    if not regions:
+        story.missing.append("The server's message names no region, so there are no events of one.")
+
+
+def _backtrace(end: ServerExit) -> list[str]:
+    """Return the frames. TiKV logs them in a field of one line; Go and plain Rust print them after the panic."""
+    field = next(filter(None, map(_BACKTRACE.search, end.lines)), None)
+    following = end.lines[1:] if end.cause == "crash" else []
+    frames = field[1].split("\\n") if field else following
+    return [printable(frame.replace("\\t", "  ").expandtabs(2), 300) for frame in frames[:_FRAMES] if frame.strip()]

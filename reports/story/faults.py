@@ -1,0 +1,53 @@
+"""Separates the faults that touched a story's requests, regions or stores from those that only coincided."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from quorumquake.checkers.incidents.coincidences import fault_sentence
+from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.history.request_notes import REQUEST_ROUND
+from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.reports.story.clues import Record
+from quorumquake.reports.story.model import StoryFault
+from quorumquake.reports.story.steps import injected_words
+
+_REGION_FIELDS: Final = ("region", "new_region", "into")  # of a fault's measurements
+# These wait for an event of one region, and then hit a whole store.
+_OF_WHOLE_STORES: Final = ("raft-kill", "raft-partition", "raft-power-loss", "raft-pause", "raft-restart")
+
+
+def request_faults(record: Record, cited: Sequence[TracedRequest]) -> list[StoryFault]:
+    """Return the faults of the requests that the clues cite, of those on the key, and of prewrites and commits."""
+    writes = [each for each in record.requests.all if each.type in ("Prewrite", "Commit")]
+    hit = [each for each in (*cited, *record.requests.on_key(), *writes) if each.faults]
+    hit.sort(key=lambda each: all(name == "brief-lock" for name, _ in each.faults))
+    sentences = dict.fromkeys(f"{record.title(each)}: {injected_words(each)}." for each in hit)
+    return [StoryFault(REQUEST_ROUND, sentence) for sentence in sentences]
+
+
+def split_faults(
+    faults: Sequence[InjectedFault], regions: Collection[int], stores: Collection[str]
+) -> tuple[list[StoryFault], list[StoryFault]]:
+    """Return the faults that were aimed at one of the regions or stores, those of regions first, and all others."""
+    of_regions: list[StoryFault] = []
+    of_stores: list[StoryFault] = []
+    others: list[StoryFault] = []
+    for fault in faults:
+        aimed_at = _regions_of(fault)
+        hits_stores = not aimed_at or fault.kind in _OF_WHOLE_STORES
+        told = StoryFault(fault.kind, fault_sentence(fault))
+        if own := [region for region in aimed_at if region in regions]:
+            of_regions.append(StoryFault(fault.kind, told.sentence.replace("A region ", f"Region {own[0]} ", 1)))
+        elif hits_stores and any(target in stores for target in fault.targets):
+            of_stores.append(told)
+        else:
+            others.append(told)
+    return [*of_regions, *of_stores], others
+
+
+def _regions_of(fault: InjectedFault) -> list[int]:
+    trigger = fault.measured.get("trigger")
+    measured = fault.measured | (trigger if isinstance(trigger, dict) else {})
+    return [measured[name] for name in _REGION_FIELDS if type(measured.get(name)) is int]

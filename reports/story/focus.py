@@ -1,0 +1,154 @@
+"""Chooses the anomaly of a story, and finds in the history its key and the few transactions that matter."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+import numpy as np
+
+from quorumquake.checkers.incidents.bank import is_bank, read_bank
+from quorumquake.checkers.incidents.sources import calls_at, read_versions
+from quorumquake.checkers.incidents.versions import Key, TracedTxn, TracedVersions, ancestors
+from quorumquake.checkers.store.cold_keys import CHANGED
+from quorumquake.harness.core.op import FAIL, OK
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.history.columns import INVOKE_CODE
+from quorumquake.harness.history.history import History
+from quorumquake.reports.operations import views
+from quorumquake.reports.story.model import StoryTxn
+from quorumquake.reports.wording import describe_anomaly, leading_anomaly
+
+_TRANSACTIONS: Final = 4  # of one story
+_CONTEXT: Final = 600  # entries before each of them, in which the writers of its versions are searched
+# These name a read and the write that it missed. Cycles and wrong totals often only follow from them.
+_DIRECT: Final = ("lost-update", "stale-read")
+_COLD_KEY: Final = re.compile(r"cold key \d+")
+
+
+@dataclass
+class Focus:
+    """The part of a history that a story is about.
+
+    Attributes:
+        key: as sentences name it, ``account 7``; empty if the history singles out none.
+        reader: the transaction that got a wrong version of the key.
+        writer: the one whose write it missed.
+        source: the one whose version it got instead.
+    """
+
+    sentence: str
+    transactions: list[StoryTxn] = field(default_factory=list)
+    key: str = ""
+    reader: StoryTxn | None = None
+    writer: StoryTxn | None = None
+    source: StoryTxn | None = None
+
+
+def earliest_anomaly(results: Results) -> Anomaly:
+    """Return the direct anomaly that was complete first, because later ones may only be its effects."""
+    anomalies = results.anomalies()
+    proofs = [anomalies[at] for incident in results.incidents for at in incident.proof if 0 <= at < len(anomalies)]
+    direct = [each for each in proofs if each.name in _DIRECT]
+    return min(direct, key=lambda each: (each.end_ns or math.inf, each.name), default=leading_anomaly(results))
+
+
+def find_focus(anomaly: Anomaly, results: Results, history: History) -> Focus:
+    """Return the transactions of an anomaly and, if one of them missed a write, their roles and the key."""
+    if anomaly.name == CHANGED:
+        return _cold_key_focus(anomaly, history)
+    general = describe_anomaly(anomaly.name)[1]
+    positions = [op.position for op in views(history, anomaly.ops[:_TRANSACTIONS]).values()]
+    if not positions:
+        return Focus(general)
+    versions = _versions_around(positions, results, history)
+    by_position = {txn.begin: txn for txn in versions.txns}
+    txns = [by_position.get(position, TracedTxn(position)) for position in positions]
+    miss = next(_missed_writes(txns, versions), None) if anomaly.rules_out else None
+    if miss:
+        return _miss_focus(history, *miss)
+    cast = [_story_txn(history, txn) for txn in txns]
+    if txns[0].absent:
+        key = _key_name(history, min(txns[0].absent))
+        return Focus(f"{cast[0].label} found no record of {key}, which exists.", cast, key, reader=cast[0])
+    return Focus(general, cast)
+
+
+def _versions_around(positions: Sequence[int], results: Results, history: History) -> TracedVersions:
+    if history.implied.any() or history.times is not None:  # the order of the entries may not be that of time
+        return TracedVersions([], {})
+    spans = [np.arange(max(at - _CONTEXT, 0), at + 1) for at in positions]
+    near = np.unique(np.concatenate(spans))
+    calls = calls_at(history, near[(history.type[near] == INVOKE_CODE) & (history.process[near] >= 0)].tolist())
+    if is_bank(history):
+        return read_bank(history, calls)
+    return read_versions(history, calls, results.kind or results.workload, is_run=bool(results.workload), whole=False)
+
+
+def _missed_writes(txns: Sequence[TracedTxn], versions: TracedVersions) -> Iterator[tuple[TracedTxn, TracedTxn, Key]]:
+    """Yield (reader, writer, key) for the writes that one of ``txns`` had to see; first those among ``txns``."""
+    readers = sorted((txn for txn in txns if txn.outcome != FAIL), key=lambda txn: -txn.end)
+    pairs = [
+        (reader, writer, key)
+        for reader in readers
+        for writer in txns
+        for key in writer.writes
+        if writer is not reader and key in reader.reads and reader.reads[key] in list(ancestors(key, writer))[1:]
+    ]
+    for reader, writer, key in pairs:
+        if reader.must_see(writer) or writer in reader.reads.values():
+            yield reader, writer, key
+    yield from ((reader, writer, key) for reader, writer, key in pairs if key in reader.writes)
+    for reader in readers:
+        for key, version in reader.reads.items():
+            if key not in reader.absent:
+                yield from ((reader, each, key) for each in versions.successors(key, version) if reader.must_see(each))
+
+
+def _miss_focus(history: History, reader: TracedTxn, writer: TracedTxn, key: Key) -> Focus:
+    name = _key_name(history, key)
+    missing = _story_txn(history, reader, "missed the write")
+    missed = _story_txn(history, writer, "wrote the version that was due")
+    version = reader.reads[key]
+    source = _story_txn(history, version, "wrote the version that was read") if version.begin >= 0 else None
+    start = f"{missing.label} read {name} and missed the write of {missed.label}"
+    if key in reader.writes and version is writer.writes[key]:
+        sentence = f"{missed.label} and {missing.label} both replaced the same version of {name}."
+    elif writer.outcome == OK and reader.fresh and writer.end < reader.begin:
+        sentence = f"{start}, which was acknowledged before {missing.label} began."
+    elif reader.must_see(writer):
+        sentence = f"{start}, whose commit_ts is not above the timestamp of the read."
+    elif writer in reader.reads.values():
+        sentence = f"{start}, although it saw another write of {missed.label}."
+    else:
+        sentence = f"{start}, and then wrote the key itself."
+    return Focus(sentence, [missing, missed], name, missing, missed, source)
+
+
+def _key_name(history: History, key: Key) -> str:
+    return f"{'account' if is_bank(history) else 'key'} {printable(key, 60)}"
+
+
+def _story_txn(history: History, txn: TracedTxn, role: str = "") -> StoryTxn:
+    [op] = views(history, [history.number(txn.begin)]).values()
+    return StoryTxn(op.index, op.label, op.title, role, op.outcome, op.begin_ns, op.end_ns, txn.start_ts, txn.commit_ts)
+
+
+def _cold_key_focus(anomaly: Anomaly, history: History) -> Focus:
+    """Return the focus on a cold key. Its operations are completions of the nemesis: the last write, and the read."""
+    cast: list[StoryTxn] = []
+    steps = history.nemesis_ops()
+    for op in reversed([each for each in steps if history.number(each.index) in anomaly.ops]):
+        step = op.value
+        began = next(each.time for each in steps if each.f == op.f and each.value["id"] == step["id"])
+        timestamps = (None, step["ts"]) if cast else (step["ts"], None)
+        role = "wrote the version that was due" if cast else "got a wrong version"
+        label, title = f"step {step['id']}", f"{step['do']} of cold keys"
+        cast.append(StoryTxn(history.number(op.index), label, title, role, OK, began, op.time, *timestamps))
+    key = _COLD_KEY.search(anomaly.explanation)
+    sentence = anomaly.explanation.replace(f"{CHANGED}: the", "The", 1)
+    return Focus(sentence, cast, key[0] if key else "", *cast)

@@ -1,0 +1,136 @@
+"""Describes the read that missed a write: its kind, whether its store led, and its order with the write."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from quorumquake.harness.core.text import duration, instant
+from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.reports.story.clues import Clue, Record, snapshot_clues
+from quorumquake.reports.story.events import Change
+from quorumquake.reports.story.requests import ended
+
+
+def read_clues(record: Record) -> Iterator[Clue]:
+    """Yield the facts about the wrong read. An earlier inference is more specific than a later one."""
+    read, prewrite = record.requests.read, record.requests.prewrite
+    if read is None:
+        return
+    yield _kind_of_read(record, read)
+    if not {"stale-read", "replica-read"} & set(read.modes):
+        yield from _former_leader(record, read)
+    if prewrite is None:
+        return
+    if ended(prewrite) <= read.sent:
+        yield from snapshot_clues(record, prewrite, read)
+        yield _read_after_prewrite(record, read, prewrite)
+    else:
+        yield from _new_leader(record, read, prewrite)
+        yield _read_before_lock(record, read, prewrite)
+    for commit in record.requests.of_type("Commit", prewrite.start_ts):
+        if commit.answer and "LockNotFound" in commit.answer.error + commit.answer.detail:
+            when = instant(ended(commit))
+            yield Clue(f"At {when}, {record.names.store(commit)} found no lock for {record.title(commit)}.", "", [commit])
+            yield from snapshot_clues(record, prewrite, commit) if commit.store != read.store else ()
+            return
+
+
+def _kind_of_read(record: Record, read: TracedRequest) -> Clue:
+    store = record.names.store(read)
+    kind, inferred = "a leader read", ""
+    if "stale-read" in read.modes:
+        kind = "a stale read"
+        inferred = (
+            "A replica may serve a stale read only up to its safe timestamp, below which it has every commit. "
+            f"{store} seems to have answered above it, or its safe timestamp was too high."
+        )
+    elif "replica-read" in read.modes:
+        kind = "a follower read"
+    elif read.type == "PessimisticLock":
+        kind = "a locking read"
+    observed = f"{store} answered {record.title(read)} at {instant(ended(read))}, as {kind}."
+    if leader := record.last(Change.LEADS, ended(read), region=read.region):
+        observed += f" The newest leader of region {read.region} was {leader.node}, since {instant(leader.time)}."
+    return Clue(observed, inferred)
+
+
+def _former_leader(record: Record, read: TracedRequest) -> Iterator[Clue]:
+    store = record.names.store(read)
+    heir = record.last(Change.LEADS, ended(read), region=read.region)
+    own = record.last(Change.LEADS, read.sent, node=store, region=read.region)
+    if heir is None or heir.node == store or heir.time > read.sent:
+        return
+    observed = f"{store} had been replaced as leader {duration(read.sent - heir.time)} before the read was sent."
+    inferred = f"{store} seems to have served the read from a leader's lease that"
+    order = record.last(Change.HANDS_OVER, read.sent, node=store, region=read.region)
+    if order and (own is None or own.time < order.time):
+        observed += f" It had itself told another replica to take over, at {instant(order.time)}."
+        yield Clue(observed, f"{inferred} it had to give up at the transfer.", (order, heir))
+    else:
+        yield Clue(f"{observed} Its log has no transfer of leadership.", f"{inferred} should have expired.", (heir,))
+
+
+def _read_after_prewrite(record: Record, read: TracedRequest, prewrite: TracedRequest) -> Clue:
+    names, commit = record.names, record.requests.commit
+    write = commit if commit and ended(commit) <= read.sent else prewrite
+    gap = duration(read.sent - ended(write))
+    observed = f"{names.store(write)} had accepted {record.title(write)} {gap} before the read was sent."
+    if prewrite.start_ts in read.ignored_locks:
+        return Clue(f"{observed} The read asked to ignore the lock of {names.owner(prewrite.start_ts)}.")
+    if prewrite.start_ts > (read.for_update_ts or read.start_ts):  # then the read rightly ignores the write
+        return Clue(observed)
+    inferred = f"{names.store(read)} seems to have lacked a write that the region had acknowledged."
+    if "replica-read" in read.modes and read.store != write.store:
+        inferred += " A follower must apply the log up to the leader's read index before it answers."
+    return Clue(f"{observed} The read returned neither that lock nor its value.", inferred)
+
+
+def _chosen_ts(prewrite: TracedRequest) -> int:
+    """Return the timestamp that the store computed from its max_ts; 0 for a commit in two phases."""
+    return (prewrite.answer.commit_ts or prewrite.answer.min_commit_ts) if prewrite.answer else 0
+
+
+def _new_leader(record: Record, read: TracedRequest, prewrite: TracedRequest) -> Iterator[Clue]:
+    store = record.names.store(prewrite)
+    elected = record.last(Change.LEADS, ended(prewrite), node=store, region=prewrite.region)
+    if elected is None or elected.time < read.sent or not 0 < _chosen_ts(prewrite) <= read.start_ts:
+        return
+    observed = f"{store} became leader at {instant(elected.time)}, between the read and {record.title(prewrite)}."
+    synced = record.last(Change.SYNCS_MAX_TS, ended(prewrite), node=store, region=prewrite.region)
+    if synced and synced.time >= elected.time:
+        observed += f" It logged the update of its max_ts from PD at {instant(synced.time)}."
+    else:
+        synced = None
+        observed += " It had logged no update of its max_ts from PD when it answered."
+    inferred = (
+        "A new leader does not know the reads of the old one, so it must raise its max_ts from PD before it takes "
+        f"async or one-phase commits. {store} seems to have used an older max_ts."
+    )
+    yield Clue(observed, inferred if read.store != prewrite.store else "", (elected, synced))
+
+
+def _read_before_lock(record: Record, read: TracedRequest, prewrite: TracedRequest) -> Clue:
+    store = record.names.store(prewrite)
+    if ended(read) <= prewrite.sent:
+        gap = duration(prewrite.sent - ended(read))
+        observed = f"{record.title(prewrite)} was sent to {store} {gap} after the read was answered."
+        inferred = (
+            "A read must raise the leader's max_ts, so that later prewrites commit above it. "
+            f"The max_ts of {store} seems not to have included this read."
+        )
+    else:
+        observed = (
+            f"The read overlapped {record.title(prewrite)} on {store}, and met no lock of it: the read was sent "
+            f"{_relative(read.sent, prewrite.sent)} it, and answered {_relative(ended(read), ended(prewrite))} it."
+        )
+        causes = ["passed the lock that a prewrite in progress holds in memory", "come first without raising max_ts"]
+        likely, other = causes if prewrite.sent < read.sent else causes[::-1]
+        inferred = f"By the order of sending, the read seems to have {likely}. It may also have {other}."
+    if read.type == "PessimisticLock" or not 0 < _chosen_ts(prewrite) <= read.start_ts:
+        return Clue(observed)
+    name = "one-phase commit_ts" if prewrite == record.requests.commit else "min_commit_ts for the async commit"
+    return Clue(f"{observed} {store} chose a {name} that is not above the read's timestamp.", inferred)
+
+
+def _relative(time: int, other: int) -> str:
+    return f"{duration(abs(time - other))} {'before' if time < other else 'after'}"

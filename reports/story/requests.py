@@ -1,0 +1,93 @@
+"""Selects from the trace the requests of a story's transactions, and those of others about their locks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.history.traced_request import READ_TYPES, TracedRequest
+from quorumquake.reports.story.focus import Focus
+from quorumquake.reports.story.model import StoryTxn
+from quorumquake.reports.story.names import stored_key_name
+
+_READS: Final = (*READ_TYPES, "PessimisticLock", "RawGet")
+
+
+def succeeded(request: TracedRequest) -> bool:
+    """Whether the store answered without an error, even if a fault hid the answer."""
+    return request.answer is not None and not request.answer.error
+
+
+def ended(request: TracedRequest) -> int:
+    """Return the time of the answer; without one, the time of sending."""
+    return request.answer.time if request.answer else request.sent
+
+
+class StoryRequests:
+    """The requests of a story.
+
+    Args:
+        trace: that of the run.
+        history: the one that has the operations of ``focus``.
+        focus: the transactions and the name of the key.
+        owners: the start_ts of further transactions that the anomaly names.
+        known_keys: keys that may be the one of ``focus``, if no request names it.
+
+    Attributes:
+        all: in the order in which they were sent.
+        key: the key of the story as bytes, if it is known.
+        read: the request that gave the reader its version of the key.
+        prewrite: the first prewrite of the key by the writer that succeeded.
+        commit: the first request that succeeded in committing that write.
+    """
+
+    def __init__(
+        self, trace: RequestTrace, history: History, focus: Focus, owners: Iterable[int], known_keys: Sequence[bytes]
+    ) -> None:
+        own = {txn: _sent_by(txn, trace, history) if trace else [] for txn in focus.transactions}
+        found = [request for requests in own.values() for request in requests]
+        lockers = {*owners, *(each.start_ts for each in found if each.type in ("Prewrite", "PessimisticLock"))}
+        found += [each for each in trace.of_transactions(lockers) if each.type not in READ_TYPES]
+        unique = {(each.sent, each.start_ts, each.owner_ts): each for each in found}
+        self.all = [unique[identity] for identity in sorted(unique)]
+        keys = dict.fromkeys([*(key for each in self.all for key in each.keys), *known_keys])
+        self.key = next((key for key in keys if stored_key_name(key) == focus.key), None)
+        reads = own[focus.reader] if focus.reader else []
+        # Each request of a scan begins where the one before ended, so the last one that covers the key has read it.
+        self.read = next((each for each in reversed(reads) if self._has_read_key(each)), None)
+        writes = [each for each in own[focus.writer] if self.key in each.keys] if focus.writer else []
+        writes = [each for each in writes if each.start_ts == writes[-1].start_ts]  # its last attempt
+        self.prewrite = next((each for each in writes if each.type == "Prewrite" and succeeded(each)), None)
+        self.commit = next(filter(self._commits_write, self.all), None)
+
+    def on_key(self) -> list[TracedRequest]:
+        """Return the requests that name the key, and the read; all requests if the story has no key."""
+        return [each for each in self.all if self.key is None or self.key in each.keys or each == self.read]
+
+    def of_type(self, type_: str, start_ts: int) -> list[TracedRequest]:
+        """Return the requests of one type about the locks of one transaction, whoever sent them."""
+        return [each for each in self.all if each.type == type_ and (each.owner_ts or each.start_ts) == start_ts]
+
+    def _has_read_key(self, request: TracedRequest) -> bool:
+        if self.key is None or request.type not in _READS or not request.answer or not request.touches(self.key):
+            return False
+        locked = [lock.key for lock in request.answer.locks]
+        return succeeded(request) or (bool(locked and request.answer.found) and self.key not in locked)
+
+    def _commits_write(self, request: TracedRequest) -> bool:
+        if not self.prewrite or (request.owner_ts or request.start_ts) != self.prewrite.start_ts:
+            return False
+        is_one_phase = request.type == "Prewrite" and request.answer and request.answer.commit_ts
+        return succeeded(request) and self.key in request.keys and bool(request.commit_ts or is_one_phase)
+
+
+def _sent_by(txn: StoryTxn, trace: RequestTrace, history: History) -> list[TracedRequest]:
+    position = history.position(txn.op)
+    if position is None:
+        return []
+    if history.process[position] < 0:  # the harness's own work has no process
+        return trace.of_transactions([txn.start_ts or 0])
+    end = int(history.pair[position])
+    return trace.of_operation(history.op(position), history.op(end) if end >= 0 else None)

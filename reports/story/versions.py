@@ -1,0 +1,155 @@
+"""Merges the MVCC records of a key from all replicas into one table, and marks those of the story."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from quorumquake.harness.core.op import FAIL, OK
+from quorumquake.harness.core.text import count, instant, listed
+from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, ReplicaRecords, WriteRecord
+from quorumquake.reports.story.clues import Clue
+from quorumquake.reports.story.focus import Focus
+from quorumquake.reports.story.model import StoryTxn, VersionRow, VersionTable
+from quorumquake.reports.story.names import stored_key_name
+
+_ROWS: Final = 6  # unless more are marked
+_MOST_ROWS: Final = 12
+_KINDS: Final = {"Put": "put", "Del": "delete", "Lock": "lock record", "Rollback": "rollback"}
+
+
+class KeyVersions:
+    """The records of one key in one capture, as seen from a story."""
+
+    def __init__(self, capture: Capture, records: KeyRecords, focus: Focus) -> None:
+        self._capture = capture
+        self._records = records
+        self._focus = focus
+        self._name = stored_key_name(records.key)
+        self._replicas = sorted((each for each in records.replicas if not each.missing), key=lambda each: each.node)
+
+    def table(self) -> VersionTable:
+        """Return the locks, the marked records, and those nearest to them."""
+        holders: dict[tuple[int, int, str], list[ReplicaRecords]] = {}
+        for replica in self._replicas:
+            for write in replica.writes:
+                holders.setdefault((write.commit_ts, write.start_ts, write.type), []).append(replica)
+        rows = [self._row(WriteRecord(kind, start, commit), held) for (commit, start, kind), held in holders.items()]
+        due = self._due()
+        if due and self._replicas and not any(row.commit_ts == due.commit_ts for row in rows):
+            rows.append(VersionRow("no record", due.start_ts or 0, due.commit_ts, due.label, [], "was due"))
+        rows.sort(key=lambda row: -(row.commit_ts or 0))
+        own = [at for at, row in enumerate(rows) if row.writer] or [0]
+        nearest = sorted(range(len(rows)), key=lambda at: min(abs(at - other) for other in own))
+        chosen = [at for rank, at in enumerate(nearest) if rank < _ROWS or rows[at].differs][:_MOST_ROWS]
+        notes = list(self._notes(len(rows) - len(chosen)))
+        return VersionTable(self._name, [*self._locks(), *(rows[at] for at in sorted(chosen))], notes)
+
+    def clues(self) -> Iterator[Clue]:
+        """Yield which replicas hold the version that was due."""
+        due = self._due()
+        if due is None or not due.commit_ts or not self._replicas:
+            return
+        ts = due.commit_ts
+        held = [each.node for each in self._replicas if any(_is_version_at(write, ts) for write in each.writes)]
+        lacking = [each for each in self._replicas if each.node not in held and _covers(each, ts)]
+        places = [f"on {listed(held)}"] if held else []
+        places += [f"not on {listed([each.node for each in lacking], 'or')}"] if lacking else []
+        if not places:
+            return
+        observed = f"At {instant(self._capture.time)}, the version of {due.label} was {', but '.join(places)}."
+        inferred = ""
+        if lacking and ts <= (self._capture.safe_point or 0):
+            observed += " It is below the safe point, so garbage collection may have removed it."
+            if older := [each.node for each in lacking if _only_older_put(each, ts)]:
+                observed += f" But an older put is the newest version on {listed(older)}."
+                inferred = (
+                    "Garbage collection may drop a delete mark only together with all older versions. It seems to "
+                    "have dropped the newer record alone, unless the replica never had it."
+                )
+        yield Clue(observed, inferred)
+
+    def _due(self) -> StoryTxn | None:
+        writer = self._focus.writer
+        return writer if writer and writer.commit_ts and self._name == self._focus.key else None
+
+    def _owner(self, start_ts: int, commit_ts: int = -1) -> StoryTxn | None:
+        focus = self._focus
+        for txn in filter(None, (focus.source, focus.writer, *focus.transactions)):
+            if txn.start_ts == start_ts or (txn.start_ts is None and txn.commit_ts == commit_ts):
+                return txn
+        return None
+
+    def _row(self, write: WriteRecord, holders: list[ReplicaRecords]) -> VersionRow:
+        txn = self._owner(write.start_ts, write.commit_ts)
+        safe_point = self._capture.safe_point
+        differs = []
+        if safe_point is not None and write.commit_ts > safe_point:
+            differs = [each.node for each in self._level_with(holders) if _covers(each, write.commit_ts)]
+        label, mark = (txn.label, self._mark(write, txn)) if txn else ("", "")
+        kind, nodes = _KINDS.get(write.type, write.type), [each.node for each in holders]
+        return VersionRow(kind, write.start_ts, write.commit_ts, label, nodes, mark, differs)
+
+    def _mark(self, write: WriteRecord, txn: StoryTxn) -> str:
+        focus = self._focus
+        if write.type == "Rollback":
+            return f"should not exist: {txn.label} committed" if txn.outcome == OK and txn.commit_ts else ""
+        if txn.outcome == FAIL:
+            return f"should not exist: {txn.label} was reported as failed"
+        if focus.reader is None or self._name != focus.key:
+            return ""
+        marks = {focus.source: f"read by {focus.reader.label}", focus.writer: "was due"}
+        return marks.get(txn, "built on the version that was read")
+
+    def _locks(self) -> Iterator[VersionRow]:
+        for lock in dict.fromkeys(each.lock for each in self._replicas if each.lock):
+            holders = [each for each in self._replicas if each.lock == lock]
+            txn = self._owner(lock.start_ts)
+            nodes, differs = [each.node for each in holders], [each.node for each in self._level_with(holders)]
+            yield VersionRow(f"lock ({lock.type})", lock.start_ts, None, txn.label if txn else "", nodes, "", differs)
+
+    def _level_with(self, holders: list[ReplicaRecords]) -> list[ReplicaRecords]:
+        """Return the other replicas that had applied exactly as much as one of ``holders``."""
+        positions = {_position(each) for each in holders} - {None}
+        return [each for each in self._replicas if each not in holders and _position(each) in positions]
+
+    def _notes(self, left_out: int) -> Iterator[str]:
+        capture, region = self._capture, self._records.region
+        safe_point = "unknown" if capture.safe_point is None else capture.safe_point
+        yield f"Saved at {instant(capture.time)}; the safe point was {safe_point}."
+        if left_out:
+            yield f"records.json has {count(left_out, 'more record')}."
+        if self._records.missing:
+            yield f"No replica was read: {self._records.missing.rstrip('.')}."
+        if region:
+            yield f"Region {region.id}, version {region.version}, conf_ver {region.conf_ver}."
+        for each in sorted(self._records.replicas, key=lambda each: each.node):
+            role = " (leader)" if region and region.leader_store == each.store else ""
+            numbers = {"applied index": each.applied_index, "safe_ts": each.safe_ts}
+            facts = [f"{name} {number}" for name, number in numbers.items() if number is not None]
+            facts += [why.rstrip(".") for why in (each.missing, each.cut, each.position_missing) if why]
+            if facts:
+                yield f"{each.node}{role}: {', '.join(facts)}."
+
+
+def _position(replica: ReplicaRecords) -> tuple[int, int] | None:
+    """Return the region and the applied index to which a replica's records belong; None if that is not certain."""
+    index = replica.applied_index
+    if replica.region is None or index is None or index != replica.applied_index_after or replica.state != "Normal":
+        return None
+    return replica.region.id, index
+
+
+def _covers(replica: ReplicaRecords, commit_ts: int) -> bool:
+    """Whether a record with this commit_ts would have been saved, if the replica had one."""
+    newer = [write for write in replica.writes if write.commit_ts > commit_ts]
+    return not replica.cut and not (newer and newer[-1].omitted_before)
+
+
+def _is_version_at(write: WriteRecord, commit_ts: int) -> bool:
+    return write.commit_ts == commit_ts and write.type in ("Put", "Del")
+
+
+def _only_older_put(replica: ReplicaRecords, commit_ts: int) -> bool:
+    newest = next((write for write in replica.writes if write.type in ("Put", "Del")), None)
+    return newest is not None and newest.type == "Put" and newest.commit_ts < commit_ts
