@@ -59,6 +59,8 @@ from quorumquake.reports.sections import (
     outage_rows,
 )
 from quorumquake.reports.statistics import Overview, begin_of_epoch, completed, overview
+from quorumquake.reports.story.build import build_story
+from quorumquake.reports.story.summary import leads
 from quorumquake.reports.timeline import draw_timeline, window_around
 
 _TEMPLATES: Final = Path(__file__).parent / "templates"
@@ -85,7 +87,9 @@ def write_run_report(folder: RunFolder, history: History, sections: Sections, tr
     else:
         leaders = read_leaders(folder.leaders)
         logs = NodeLogs.open(folder)
-        page = render_report(results, history, spec, leaders, logs, facts=run_facts(folder), sections=added)
+        page = render_report(
+            results, history, spec, leaders, logs, facts=run_facts(folder), sections=added, folder=folder
+        )
     write_whole(folder.report, page.encode())
     return folder.report
 
@@ -96,7 +100,8 @@ def write_epoch_report(epoch: EpochFolder, results: Results, history: History, s
     facts = {"epoch": str(epoch.number), **run_facts(epoch.run)}
     logs = NodeLogs.open(epoch.run)
     added = sections(results, epoch.run)
-    write_whole(epoch.report, render_report(results, history, spec, (), logs, facts=facts, sections=added).encode())
+    page = render_report(results, history, spec, (), logs, facts=facts, sections=added, folder=epoch.run)
+    write_whole(epoch.report, page.encode())
     return epoch.report
 
 
@@ -130,11 +135,12 @@ def render_report(
     *,
     facts: Mapping[str, str] | None = None,
     sections: Sequence[Section] = (),
+    folder: RunFolder | None = None,
 ) -> str:
     """Return the report on a history of a run, or from any file that ``check`` takes, as HTML.
 
     ``spec`` is the content of ``spec.json``, if there is one. ``facts`` are for the header, see ``run_facts``.
-    ``sections`` are what the features of the run add.
+    ``sections`` are what the features of the run add. ``folder`` has the evidence of the run.
     """
     spec = spec or {}
     threads = _threads(spec)
@@ -143,7 +149,8 @@ def render_report(
     begin = begin_of_epoch(history)
     windows = LogWindows(logs)
     traces = Traces.of_run(spec)
-    evidence = show_anomalies(history, results, windows, traces)
+    story = build_story(folder, results, history)
+    evidence = show_anomalies(history, results, windows, traces, story.anomaly if story else None)
     names = node_names(spec.get("description"), history)
     explorer = build_explorer(history, results, threads=threads, leaders=leaders, logs=logs, traces=traces, names=names)
     involved = evidence[0].ops if evidence else []
@@ -162,7 +169,8 @@ def render_report(
         evidence=evidence,
         explorer=explorer,
         script_hash=explorer.script_hash,
-        story=list_steps(history, seen.causes, moves) if spec.get("operations") else [],
+        story=story,
+        all_steps=list_steps(history, seen.causes, moves) if spec.get("operations") else [],
         window=window,
         timeline=draw_timeline(history, window, involved, seen.causes) if window else "",
         faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
@@ -184,7 +192,7 @@ def _render_long_run(
     seen = overview(history, _threads(spec))
     outline = history.outline
     moves = leader_moves(leader_terms(read_leaders(folder.leaders)), seen.causes)
-    absent = ("story", "window", "logs_left_out", "balances")
+    absent = ("all_steps", "window", "logs_left_out", "balances")
     return _render(
         results,
         seen,
@@ -193,6 +201,7 @@ def _render_long_run(
         facts=run_facts(folder),
         length_ns=seen.duration_ns,
         incidents=[(msgspec.structs.replace(incident, ops=[]), []) for incident in results.incidents],
+        story=build_story(folder, results, history),
         evidence=anomalies_of(results),
         explorer=dict.fromkeys(("style", "script", "markup"), ""),
         faults=[(fault, []) for fault in slowest_faults(seen.faults, _FAULTS)],
@@ -229,6 +238,7 @@ def _render(
         is_simulated=parse_cluster(str(spec.get("cluster"))).simulated,
         results=results,
         seen=seen,
+        story_leads=leads(values["story"], results),
         notes=_notes(spec, results, seen),
         models={model: valid for model, valid in results.models.items() if is_model(model)},
         missed=missed_line(results),

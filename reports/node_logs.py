@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import datetime as dt
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -27,6 +27,8 @@ _TEXT: Final = 320  # characters of a line
 _NODES: Final = 40
 _SIDE: Final = 256 << 10  # bytes that are read before and after a moment
 _JUNK: Final = 256 << 10  # bytes without any time, after which a file does not count as a log
+_SEARCHED: Final = 8 << 20  # bytes of one log in which words are searched
+_MATCHES: Final = 1_000  # lines of one log for one word
 _CHARACTERS: Final = 1_000_000  # of all lines in the text of a report; the timeline has its own
 _WINDOWS: Final = 4  # around the operations of one anomaly
 _LONGEST_NS: Final = 10 * SECOND  # of an operation, as far as lines around it are shown
@@ -89,6 +91,36 @@ class NodeLogs:
                 safe = [LogLine(time - self._epoch_ns, printable(text.rstrip(), _TEXT)) for time, text in lines]
                 found.append(NodeLines(node, safe, more))
         return found
+
+    def search(self, words: Collection[str], until: int) -> list[NodeLines]:
+        """Return each node's last lines that have one of the words, up to a time in ns since the start of the run."""
+        found: list[NodeLines] = []
+        for node, path in self._files.items():
+            try:
+                with open_regular(path) as file:
+                    stop = _first_at(file, until + self._epoch_ns)
+                    start = file.seek(max(stop - _SEARCHED, 0))
+                    content = file.read(stop - start)
+            except (OSError, _NoLogError):
+                continue
+            timed = [(time, text) for time, text in map(_split, _lines_with(content, words)) if time is not None]
+            lines = [LogLine(time - self._epoch_ns, printable(text.rstrip(), 2 * _TEXT)) for time, text in timed]
+            found.append(NodeLines(node, lines, more=start > 0))
+        return found
+
+
+def _lines_with(content: bytes, words: Collection[str]) -> list[bytes]:
+    """Return the last lines with each of the words, in their order in ``content``."""
+    found: dict[int, bytes] = {}
+    for word in words:
+        start = len(content)
+        for _ in range(_MATCHES):
+            if (place := content.rfind(word.encode(), 0, start)) < 0:
+                break
+            start = content.rfind(b"\n", 0, place) + 1
+            end = content.find(b"\n", place)
+            found[start] = content[start : end if end >= 0 else None]
+    return [found[start] for start in sorted(found)]
 
 
 class _NoLogError(Exception):

@@ -41,6 +41,8 @@ from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_word
 from quorumquake.reports.model_table import as_text, boundary, boundary_words, promised, read_levels, sql_levels
 from quorumquake.reports.reach import missed_line, reach_lines
 from quorumquake.reports.statistics import Overview
+from quorumquake.reports.story.model import Story
+from quorumquake.reports.story.summary import leads, story_entries, without_coincidences
 from quorumquake.reports.upgrade import anomaly_words, placed, upgrade_lines
 from quorumquake.reports.wording import (
     anomaly_counts,
@@ -155,14 +157,17 @@ def run_text(
     report: Path | None = None,
     run: Path | None = None,
     replay_options: Sequence[str] = (),
+    story: Story | None = None,
 ) -> str:
     """Return the outcome of a run, with the paths of its report and of its folder if it has them."""
     page = Page()
     page.verdict(f"{headline(results)} {_exit_code(results)}", code_of(results.valid))
-    page.add(summary(results, seen))
+    told = results.anomalies()[story.anomaly] if story and leads(story, results) else None
+    page.add(summary(without_coincidences(results) if told else results, seen))
     page.add(left_out_words(results.left_out or ()))
     page.add(missed_line(results))
-    _add_anomalies(page, results, "the report explains" if report else "")
+    _add_story(page, story)
+    _add_anomalies(page, results, "the report explains" if report else "", told)
     page.blank()
     _add_known(page, results)
     if results.exceeds_assumptions:
@@ -241,17 +246,30 @@ def _file_headline(results: Results) -> str:
     return f"{what}, {missing}" if why == missing else f"{what}, {missing}: {why}"
 
 
-def _add_anomalies(page: Page, results: Results, elsewhere: str) -> None:
-    """Explain the leading anomaly and list the operations of the others, which are explained ``elsewhere``."""
+def _add_story(page: Page, story: Story | None) -> None:
+    if story and story.has_evidence:
+        page.blank()
+        for name, text in story_entries(story):
+            page.entry(name, printable(text, _TEXT))
+
+
+def _add_anomalies(page: Page, results: Results, elsewhere: str, told: Anomaly | None = None) -> None:
+    """Explain the leading anomaly and list the operations of the others, which are explained ``elsewhere``.
+
+    ``told`` is the anomaly of a story above. It then leads, and the story has named the faults that matter.
+    """
     found = results.anomalies()
     if not found:
         return
     page.blank()
-    first = leading_anomaly(results)
-    if incident_words(results):
+    first = told or leading_anomaly(results)
+    if told:
+        page.add("The proof:")
+    elif incident_words(results):
         title = "An anomaly of this incident" if results.incidents[0].proof else "The first anomaly"
         page.add(f"{title}: {lower_first(describe_anomaly(first.name)[0])}")
     _add_explanation(page, first)
+    page.add("" if told else in_force_words(first), indent=2)
     page.add(anomaly_words(first, results), indent=2)
     _add_other_incidents(page, results.incidents[1:])
     if len(found) == 1:
@@ -292,7 +310,6 @@ def _add_explanation(page: Page, anomaly: Anomaly) -> None:
     if len(anomaly.cycle) > _EDGES:
         page.add(f"and {count(len(anomaly.cycle) - _EDGES, 'more edge')}", indent=4)
     page.add(printable(conclusion, _TEXT), indent=2)
-    page.add(in_force_words(anomaly), indent=2)
 
 
 def _add_known(page: Page, results: Results) -> None:

@@ -137,11 +137,11 @@ def leading_anomaly(results: Results) -> Anomaly:
     return anomalies[next((at for at in proof if 0 <= at < len(anomalies)), 0)]
 
 
-def leading_first(results: Results) -> list[Anomaly]:
-    """Return all anomalies, with the one that proves the first problem that clients saw moved to the front."""
+def leading_first(results: Results, first: int | None = None) -> list[Anomaly]:
+    """Return all anomalies, beginning with the one at the position ``first``, by default with the leading one."""
     found = results.anomalies()
     if found:
-        found.insert(0, found.pop(found.index(leading_anomaly(results))))
+        found.insert(0, found.pop(found.index(leading_anomaly(results)) if first is None else first))
     return found
 
 

@@ -89,12 +89,12 @@ def coincidences(faults: Sequence[InjectedFault], begin: int, end: int, nodes: S
     """Return a sentence for each of the first faults between two times; first those that aim at these nodes."""
     active = in_force(faults, begin, end)
     active.sort(key=lambda fault: (set(nodes).isdisjoint(fault.targets), fault.kind not in _GRAVEST))
-    named = [_sentence(fault) for fault in sorted(active[:_NAMED], key=lambda fault: fault.start_ns)]
+    named = [fault_sentence(fault) for fault in sorted(active[:_NAMED], key=lambda fault: fault.start_ns)]
     others = len(active) - len(named)
     return [*named, f"There {'was' if others == 1 else 'were'} {count(others, 'more fault')}."] if others else named
 
 
-def _sentence(fault: InjectedFault) -> str:
+def fault_sentence(fault: InjectedFault) -> str:
     """Say what a fault did. One that nothing proves, or that the user has defined, is only named."""
     start = f"at {seconds(fault.start_ns)}"
     span = f"from {seconds(fault.start_ns)} " + (f"to {seconds(fault.end_ns)}" if fault.healed else "on")

@@ -25,12 +25,13 @@ from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import AT, PART, READBACK, Op
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
-from quorumquake.harness.history.epoch_folder import open_history, sha256_of
+from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, open_history, sha256_of
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.format import JsonLines
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.reader import read
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.source import Source
 
 _STEP: Final = math.log(1.02)  # between two buckets of latencies
 
@@ -376,6 +377,12 @@ class LongHistory(History):
     def sha256(self) -> str:
         """Return the digest of the histories of all epochs."""
         return sha256_of(self._folder)
+
+    def part(self, epoch: int | None) -> History:
+        """Load the history of one epoch, or the one that all epochs share. Raises UsageError if it is damaged."""
+        if epoch is None:
+            return History.load(Source.open(common_history(self._folder)))
+        return History.load(EpochFolder(self._folder, epoch).open(), self._make_encoder())
 
     def read_epochs(self) -> None:
         """Read all epochs into memory as one history. Raises UsageError if one is damaged."""

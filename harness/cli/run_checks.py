@@ -25,6 +25,7 @@ from quorumquake.harness.run.stored import check_of
 from quorumquake.reports.console import say
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.statistics import overview
+from quorumquake.reports.story.build import build_story
 from quorumquake.reports.terminal import results_json, run_text
 
 _PROGRESS_S: Final = 10.0
@@ -92,5 +93,11 @@ def run_output(
     spec = spec or read_spec(folder)
     seen, leaders = overview(history, spec.concurrency), read_leaders(folder.leaders)
     return run_text(
-        results, seen, leaders=leaders, report=report, run=folder.path, replay_options=spec.replay_options()
+        results,
+        seen,
+        leaders=leaders,
+        report=report,
+        run=folder.path,
+        replay_options=spec.replay_options(),
+        story=build_story(folder, results, history),
     )

@@ -17,6 +17,7 @@ from quorumquake.harness.run.run import run as run_plan
 from quorumquake.reports.console import as_json
 from quorumquake.reports.known import KnownEntry, entries_of
 from quorumquake.reports.statistics import overview
+from quorumquake.reports.story.build import build_story
 from quorumquake.reports.terminal import run_text
 from quorumquake.reports.wording import leading_anomaly
 
@@ -42,7 +43,8 @@ def failure_text(finished: Finished) -> str:
         return ""
     folder = finished.folder
     seen, options = overview(finished.history), read_spec(folder).replay_options()
-    text = run_text(finished.results, seen, report=folder.report, run=folder.path, replay_options=options)
+    story = build_story(folder, finished.results, finished.history)
+    text = run_text(finished.results, seen, report=folder.report, run=folder.path, replay_options=options, story=story)
     ops = leading_anomaly(finished.results).ops if finished.results.anomalies() and not folder.is_long else []
     lines = [_describe(finished.history, index) for index in ops[:SHOWN]]
     operations = "".join(f"  {line}\n" for line in lines)

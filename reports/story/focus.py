@@ -10,10 +10,12 @@ from typing import Final
 
 import numpy as np
 
+from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.bank import is_bank, read_bank
 from quorumquake.checkers.incidents.sources import calls_at, read_versions
 from quorumquake.checkers.incidents.versions import Key, TracedTxn, TracedVersions, ancestors
-from quorumquake.checkers.store.cold_keys import CHANGED
+from quorumquake.checkers.library.blame import CLIENT_DAMAGE, blames_cluster
+from quorumquake.checkers.store.cold_keys import CHANGED, steps_of
 from quorumquake.harness.core.op import FAIL, OK
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly, Results
@@ -39,6 +41,7 @@ class Focus:
         reader: the transaction that got a wrong version of the key.
         writer: the one whose write it missed.
         source: the one whose version it got instead.
+        written_after: a timestamp from just before the writer began, if the history lacks its own.
     """
 
     sentence: str
@@ -47,10 +50,19 @@ class Focus:
     reader: StoryTxn | None = None
     writer: StoryTxn | None = None
     source: StoryTxn | None = None
+    written_after: int = 0
 
 
 def earliest_anomaly(results: Results) -> Anomaly:
-    """Return the direct anomaly that was complete first, because later ones may only be its effects."""
+    """Return the direct anomaly that was complete first, because later ones may only be its effects.
+
+    If only the client library is to blame, return its first mistake.
+    """
+    mistakes = [
+        each for verdict in results.verdicts if verdict.checker in CLIENT_CHECKERS for each in verdict.anomalies
+    ]
+    if mistakes and not any(map(blames_cluster, results.verdicts)):
+        return min(mistakes, key=lambda each: each.name == CLIENT_DAMAGE)
     anomalies = results.anomalies()
     proofs = [anomalies[at] for incident in results.incidents for at in incident.proof if 0 <= at < len(anomalies)]
     direct = [each for each in proofs if each.name in _DIRECT]
@@ -139,16 +151,19 @@ def _story_txn(history: History, txn: TracedTxn, role: str = "") -> StoryTxn:
 
 
 def _cold_key_focus(anomaly: Anomaly, history: History) -> Focus:
-    """Return the focus on a cold key. Its operations are completions of the nemesis: the last write, and the read."""
+    """Return the focus on a cold key. Its operations are steps of the nemesis: the last write, and the read."""
     cast: list[StoryTxn] = []
-    steps = history.nemesis_ops()
-    for op in reversed([each for each in steps if history.number(each.index) in anomaly.ops]):
+    steps = steps_of(history)
+    ids = {each.value["id"] for each in steps if history.number(each.index) in anomaly.ops}
+    ops = [each for each in steps if each.value["id"] in ids and "ts" in each.value]
+    for op in reversed(ops):
         step = op.value
-        began = next(each.time for each in steps if each.f == op.f and each.value["id"] == step["id"])
-        timestamps = (None, step["ts"]) if cast else (step["ts"], None)
+        began = next(each for each in steps if each.value["id"] == step["id"])
+        start_ts = None if cast else step["ts"]
         role = "wrote the version that was due" if cast else "got a wrong version"
         label, title = f"step {step['id']}", f"{step['do']} of cold keys"
-        cast.append(StoryTxn(history.number(op.index), label, title, role, OK, began, op.time, *timestamps))
+        cast.append(StoryTxn(history.number(began.index), label, title, role, OK, began.time, op.time, start_ts))
     key = _COLD_KEY.search(anomaly.explanation)
     sentence = anomaly.explanation.replace(f"{CHANGED}: the", "The", 1)
-    return Focus(sentence, cast, key[0] if key else "", *cast)
+    writer = cast[1] if len(cast) > 1 else None
+    return Focus(sentence, cast, key[0] if key else "", cast[0], writer, written_after=ops[0].value["ts"])

@@ -26,6 +26,12 @@ class StoryTxn(msgspec.Struct, frozen=True):
     start_ts: int | None = None
     commit_ts: int | None = None
 
+    @property
+    def timestamps(self) -> str:
+        """Those of its timestamps that are known: ``start_ts 5, commit_ts 7``."""
+        known = {"start_ts": self.start_ts, "commit_ts": self.commit_ts}
+        return ", ".join(f"{name} {ts}" for name, ts in known.items() if ts)
+
 
 class Step(msgspec.Struct, frozen=True):
     """A request, or an event of its region, such as a new leader.
@@ -109,7 +115,7 @@ class Story(msgspec.Struct):
 
     Attributes:
         anomaly: its position in ``Results.anomalies()``.
-        title: its standard name and the key: ``Lost update on account 34``.
+        title: its standard name and the key: ``Lost update: account 34``.
         sentence: what the history proves.
         observed: the recorded facts that matter most, as sentences.
         inferred: what these facts suggest, but do not prove.
@@ -133,3 +139,8 @@ class Story(msgspec.Struct):
     logs: list[StoryLine] = []
     crash: Crash | None = None
     missing: list[str] = []
+
+    @property
+    def has_evidence(self) -> bool:
+        """Whether it says more than the history does. If not, reports lead with the first incident."""
+        return bool(self.steps or self.versions or self.crash or self.touching)

@@ -30,7 +30,9 @@ def read_clues(record: Record) -> Iterator[Clue]:
     for commit in record.requests.of_type("Commit", prewrite.start_ts):
         if commit.answer and "LockNotFound" in commit.answer.error + commit.answer.detail:
             when = instant(ended(commit))
-            yield Clue(f"At {when}, {record.names.store(commit)} found no lock for {record.title(commit)}.", "", [commit])
+            yield Clue(
+                f"At {when}, {record.names.store(commit)} found no lock for {record.title(commit)}.", "", [commit]
+            )
             yield from snapshot_clues(record, prewrite, commit) if commit.store != read.store else ()
             return
 

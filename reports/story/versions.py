@@ -15,6 +15,7 @@ from quorumquake.reports.story.names import stored_key_name
 
 _ROWS: Final = 6  # unless more are marked
 _MOST_ROWS: Final = 12
+_DUE: Final = "was due"
 _KINDS: Final = {"Put": "put", "Del": "delete", "Lock": "lock record", "Rollback": "rollback"}
 
 
@@ -27,6 +28,7 @@ class KeyVersions:
         self._focus = focus
         self._name = stored_key_name(records.key)
         self._replicas = sorted((each for each in records.replicas if not each.missing), key=lambda each: each.node)
+        self._due_ts = self._find_due_ts() if self._replicas and self._name == focus.key else 0
 
     def table(self) -> VersionTable:
         """Return the locks, the marked records, and those nearest to them."""
@@ -35,10 +37,10 @@ class KeyVersions:
             for write in replica.writes:
                 holders.setdefault((write.commit_ts, write.start_ts, write.type), []).append(replica)
         rows = [self._row(WriteRecord(kind, start, commit), held) for (commit, start, kind), held in holders.items()]
-        due = self._due()
-        if due and self._replicas and not any(row.commit_ts == due.commit_ts for row in rows):
-            rows.append(VersionRow("no record", due.start_ts or 0, due.commit_ts, due.label, [], "was due"))
-        rows.sort(key=lambda row: -(row.commit_ts or 0))
+        due = self._focus.writer
+        if due and self._due_ts and not any(row.mark == _DUE for row in rows):
+            rows.append(VersionRow("no saved version", due.start_ts or 0, due.commit_ts, due.label, [], _DUE))
+        rows.sort(key=lambda row: -(row.commit_ts or self._due_ts))
         own = [at for at, row in enumerate(rows) if row.writer] or [0]
         nearest = sorted(range(len(rows)), key=lambda at: min(abs(at - other) for other in own))
         chosen = [at for rank, at in enumerate(nearest) if rank < _ROWS or rows[at].differs][:_MOST_ROWS]
@@ -47,10 +49,9 @@ class KeyVersions:
 
     def clues(self) -> Iterator[Clue]:
         """Yield which replicas hold the version that was due."""
-        due = self._due()
-        if due is None or not due.commit_ts or not self._replicas:
+        due, ts = self._focus.writer, self._due_ts
+        if due is None or not ts:
             return
-        ts = due.commit_ts
         held = [each.node for each in self._replicas if any(_is_version_at(write, ts) for write in each.writes)]
         lacking = [each for each in self._replicas if each.node not in held and _covers(each, ts)]
         places = [f"on {listed(held)}"] if held else []
@@ -69,16 +70,23 @@ class KeyVersions:
                 )
         yield Clue(observed, inferred)
 
-    def _due(self) -> StoryTxn | None:
-        writer = self._focus.writer
-        return writer if writer and writer.commit_ts and self._name == self._focus.key else None
+    def _find_due_ts(self) -> int:
+        """Return the commit_ts of the missed write, or a timestamp just before it; 0 if neither is known."""
+        writer, after = self._focus.writer, self._focus.written_after
+        if writer is None:
+            return 0
+        versions = [write for each in self._replicas for write in each.writes if write.type in ("Put", "Del")]
+        if after and self._focus.reader:  # it was the last write before the read
+            read_ts = self._focus.reader.start_ts or 0
+            return min((each.commit_ts for each in versions if after < each.start_ts < read_ts), default=after + 1)
+        return writer.commit_ts or next((each.commit_ts for each in versions if each.start_ts == writer.start_ts), 0)
 
     def _owner(self, start_ts: int, commit_ts: int = -1) -> StoryTxn | None:
         focus = self._focus
-        for txn in filter(None, (focus.source, focus.writer, *focus.transactions)):
-            if txn.start_ts == start_ts or (txn.start_ts is None and txn.commit_ts == commit_ts):
-                return txn
-        return None
+        if focus.written_after and commit_ts == self._due_ts:
+            return focus.writer
+        known = filter(None, (focus.source, focus.writer, *focus.transactions))
+        return next((txn for txn in known if txn.start_ts == start_ts), None)
 
     def _row(self, write: WriteRecord, holders: list[ReplicaRecords]) -> VersionRow:
         txn = self._owner(write.start_ts, write.commit_ts)
@@ -98,7 +106,7 @@ class KeyVersions:
             return f"should not exist: {txn.label} was reported as failed"
         if focus.reader is None or self._name != focus.key:
             return ""
-        marks = {focus.source: f"read by {focus.reader.label}", focus.writer: "was due"}
+        marks = {focus.source: f"read by {focus.reader.label}", focus.writer: _DUE}
         return marks.get(txn, "built on the version that was read")
 
     def _locks(self) -> Iterator[VersionRow]:
