@@ -229,6 +229,7 @@ def _render(
         template = _environment().from_string('{% import "parts.html.j2" as parts %}' + section.template)
         content = template.render({"seen": seen, **section.values})
         placed[section.place].append((section, Markup(content.rstrip())))  # noqa: S704 (escaped)
+    story_leads = leads(values["story"], results)
     return render_page(
         "report",
         wording.headline(results),
@@ -238,8 +239,8 @@ def _render(
         is_simulated=parse_cluster(str(spec.get("cluster"))).simulated,
         results=results,
         seen=seen,
-        story_leads=leads(values["story"], results),
-        notes=_notes(spec, results, seen),
+        story_leads=story_leads,
+        notes=_notes(spec, results, seen, story_leads=story_leads),
         models={model: valid for model, valid in results.models.items() if is_model(model)},
         missed=missed_line(results),
         sections=placed,
@@ -282,7 +283,7 @@ def _environment() -> jinja2.Environment:
     return environment
 
 
-def _notes(spec: Mapping[str, Any], results: Results, seen: Overview) -> list[tuple[str, str]]:
+def _notes(spec: Mapping[str, Any], results: Results, seen: Overview, *, story_leads: bool) -> list[tuple[str, str]]:
     notes: list[tuple[str, str]] = []
     if results.stage != "judged":
         notes.append(("Not checked.", "The run ended before its history was checked. Run: quorumquake check."))
@@ -296,7 +297,7 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview) -> list[tu
         missing = f"was not found. Expected: {either(bug.expects)}" if is_bank else "was not found"
         outcome = f"was found: {found[0]}" if found else missing
         notes.append((f"Planted bug: {bug.name}.", f"{bug.summary} Seen in {bug.seen_in}. It {outcome}."))
-    if results.incidents:  # otherwise the summary has it
+    if results.incidents or story_leads:  # otherwise the summary has it
         notes += [
             ("Client library:", each.note) for each in results.verdicts if each.checker in CLIENT_CHECKERS and each.note
         ]

@@ -54,7 +54,7 @@ def _rollback(record: Record, start_ts: int) -> Iterator[Clue]:
     names, requests = record.names, record.requests
     owner = names.owner(start_ts)
     prewrites = list(filter(succeeded, requests.of_type("Prewrite", start_ts)))
-    rollbacks = [each for each in requests.all if (each.owner_ts or each.start_ts) == start_ts and _rolls_back(each)]
+    rollbacks = [each for each in requests.all if (each.owner_ts or each.start_ts) == start_ts and rolls_back(each)]
     if not rollbacks:
         return
     # A ResolveLock leaves no record where it finds no lock, and CheckSecondaryLocks only on one of its keys.
@@ -100,7 +100,8 @@ def _action(request: TracedRequest) -> str:
     return request.answer.action if request.answer else ""
 
 
-def _rolls_back(request: TracedRequest) -> bool:
+def rolls_back(request: TracedRequest) -> bool:
+    """Whether a request rolled a transaction back, or learned that it was."""
     if request.answer is None or request.answer.error:
         return False
     if request.type in ("ResolveLock", "BatchRollback"):

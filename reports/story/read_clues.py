@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from quorumquake.harness.core.text import duration, instant
 from quorumquake.harness.history.traced_request import TracedRequest
-from quorumquake.reports.story.clues import Clue, Record, snapshot_clues
+from quorumquake.reports.story.clues import Clue, Record, rolls_back, snapshot_clues
 from quorumquake.reports.story.events import Change
 from quorumquake.reports.story.requests import ended
 
@@ -80,6 +80,9 @@ def _read_after_prewrite(record: Record, read: TracedRequest, prewrite: TracedRe
     if prewrite.start_ts in read.ignored_locks:
         return Clue(f"{observed} The read asked to ignore the lock of {names.owner(prewrite.start_ts)}.")
     if prewrite.start_ts > (read.for_update_ts or read.start_ts):  # then the read rightly ignores the write
+        return Clue(observed)
+    earlier = [each for each in record.requests.all if each.sent < ended(read)]
+    if any(rolls_back(each) and prewrite.start_ts == (each.owner_ts or each.start_ts) for each in earlier):
         return Clue(observed)
     inferred = f"{names.store(read)} seems to have lacked a write that the region had acknowledged."
     if "replica-read" in read.modes and read.store != write.store:

@@ -16,7 +16,7 @@ _FAULTS: Final = 2
 
 def leads(story: Story | None, results: Results) -> bool:
     """Whether a report begins with the story, instead of the first incident or the reason of an unknown verdict."""
-    return story is not None and story.has_evidence and bool(results.incidents)
+    return story is not None and story.has_evidence and results.valid is False
 
 
 def without_coincidences(results: Results) -> Results:

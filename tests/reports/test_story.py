@@ -1,0 +1,171 @@
+"""The story of a finding names the facts that distinguish its causes, and claims no more than was recorded."""
+
+import msgspec
+import pytest
+
+from quorumquake.harness.core.time import MILLISECOND as MS
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Region, ReplicaRecords, WriteRecord
+from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.reports.html import render_report
+from quorumquake.reports.statistics import overview
+from quorumquake.reports.story import build
+from quorumquake.reports.terminal import run_text
+from tests.reports.finding import COMMIT_TS, KEY, OLD_TS, READ_TS, REGION, START_TS, Finding, request
+
+ASYNC = request("Prewrite", 300, {"min_commit_ts": COMMIT_TS}, modes=("async",))
+TWO_PHASE = request("Prewrite", 300)
+COMMIT = request("Commit", 800, commit_ts=COMMIT_TS)
+ELECTED = "became leader at term 7"
+OLD, DUE = WriteRecord("Put", OLD_TS, OLD_TS + 1), WriteRecord("Put", START_TS, COMMIT_TS)
+
+
+def check(ms, action, **fields):
+    status = "rolled-back" if "Rollback" in action else "locked"
+    return request("CheckTxnStatus", ms, {"action": action, "status": status}, owner_ts=START_TS, **fields)
+
+
+def replica(node, writes, applied=(5, 5), **fields):
+    position = {"applied_index": applied[0], "applied_index_after": applied[1]}
+    return ReplicaRecords(1, node, writes=writes, region=Region(REGION, 1, 1), state="Normal", **position, **fields)
+
+
+def save(finding, replicas, safe_point=0, key=KEY):
+    capture = Capture("after-check", 2_000 * MS, safe_point, [KeyRecords(key, replicas=replicas)])
+    finding.folder.records.write_bytes(msgspec.json.encode([capture]))
+
+
+@pytest.fixture
+def finding(tmp_path):
+    return Finding(tmp_path)
+
+
+def test_without_evidence_it_has_the_direct_anomaly_and_says_what_is_missing(finding):
+    story = finding.story()
+    assert (story.anomaly, story.title, story.has_evidence) == (1, "Stale read: account 0", False)
+    assert [txn.timestamps for txn in story.transactions] == ["start_ts 93000", "start_ts 92000, commit_ts 92001"]
+    assert len(story.missing) == 3
+
+
+CAUSES = {
+    "not to have included this read": ([request("Get", 200), ASYNC], []),
+    "seems to have passed the lock": ([ASYNC, request("Get", 303)], []),
+    "raise its max_ts from PD": ([request("Get", 200, store="kv2"), ASYNC], [(250, "kv1", ELECTED)]),
+    "safe timestamp": ([ASYNC, request("Get", 400, modes=("stale-read",))], []),
+    "read index": ([ASYNC, request("Scan", 400, store="kv2", modes=("replica-read",))], [(9, "kv1", ELECTED)]),
+    "should have expired": ([ASYNC, request("Get", 400, store="kv2")], [(250, "kv1", ELECTED)]),
+    "give up at the transfer": (
+        [ASYNC, request("Get", 400, store="kv2")],
+        [(240, "kv2", "sends MsgTimeoutNow to 4"), (250, "kv1", ELECTED)],
+    ),
+    "since that snapshot": (
+        [ASYNC, request("Get", 400, store="kv2")],
+        [(330, "kv2", "restored snapshot"), (350, "kv2", ELECTED)],
+    ),
+    "rollback record": ([check(200, "LockNotExistRollback"), ASYNC, request("Get", 400)], []),
+    "must not roll back": ([ASYNC, check(350, "TTLExpireRollback"), request("Get", 400)], []),
+    "CommitTsExpired": ([TWO_PHASE, check(350, "MinCommitTSPushed"), request("Get", 400), COMMIT], []),
+}
+
+
+@pytest.mark.parametrize("cause", CAUSES)
+def test_the_order_of_requests_and_events_suggests_one_cause(finding, cause):
+    requests, lines = CAUSES[cause]
+    for line in lines:
+        finding.log(*line)
+    finding.log(390, "kv3", ELECTED, region=77)
+    story = finding.story(*requests)
+    assert [each for each in CAUSES if each in " ".join(story.inferred)] == [cause]
+    assert "seems" not in " ".join(story.observed)
+    assert sum(step.is_central for step in story.steps if not step.is_from_log) == len(requests)
+    assert "kv3" not in {line.node for line in story.logs}
+
+
+@pytest.mark.parametrize(
+    "requests",
+    [
+        [request("Get", 200), TWO_PHASE],
+        [request("Get", 200), request("Prewrite", 300, {"min_commit_ts": READ_TS + 1})],
+        [TWO_PHASE, check(350, "TTLExpireRollback"), request("Get", 400)],
+        [ASYNC, check(350, "TTLExpireRollback", modes=("force-sync-commit",))],
+        [check(200, "LockNotExistRollback"), request("Prewrite", 300, {"error": "Conflict"})],
+        [TWO_PHASE, check(350, "MinCommitTSPushed"), request("Commit", 800, commit_ts=READ_TS + 1)],
+    ],
+)
+def test_a_store_that_follows_the_protocol_is_not_suspected(finding, requests):
+    assert finding.story(*requests).inferred == []
+
+
+@pytest.mark.parametrize(
+    ("other", "safe_point", "differs"),
+    [
+        (replica("kv2", [OLD]), 0, ["kv2"]),
+        (replica("kv2", [OLD]), COMMIT_TS, []),
+        (replica("kv2", [OLD]), None, []),
+        (replica("kv2", [OLD], applied=(4, 4)), 0, []),
+        (replica("kv2", [OLD], applied=(5, 6)), 0, []),
+        (replica("kv2", [OLD], cut="too many"), 0, []),
+        (replica("kv2", [WriteRecord("Put", 99_000, 99_001, omitted_before=1), OLD]), 0, []),
+    ],
+)
+def test_replicas_differ_only_above_the_safe_point_and_at_one_index(finding, other, safe_point, differs):
+    save(finding, [replica("kv1", [DUE, OLD]), other], safe_point)
+    marked = [(row.writer, row.mark, row.differs) for row in finding.story().versions[0].rows if row.mark]
+    assert marked == [("T2", "was due", differs), ("T1", "read by T3", [])]
+
+
+def test_the_rollback_of_a_committed_transaction_should_not_exist(finding):
+    save(finding, [replica("kv1", [WriteRecord("Rollback", START_TS, START_TS), OLD])])
+    marks = [row.mark for row in finding.story().versions[0].rows]
+    assert marks == ["was due", "should not exist: T2 committed", "read by T3"]
+
+
+def test_a_deleted_cold_key_that_returns_points_to_garbage_collection(finding):
+    for number, do, ts in ((1, "delete", START_TS - 5), (2, "get", READ_TS)):
+        for done in ({}, {"ts": ts}):
+            finding.bank.add((1_000 + number) * MS, "nemesis", "info", "cold-keys", {"id": number, "do": do, **done})
+    finding.anomalies = [Anomaly("cold-key-changed", [6, 8], "cold-key-changed: the get found a value in cold key 1.")]
+    replicas = [replica("kv1", [WriteRecord("Del", START_TS, COMMIT_TS), OLD]), replica("kv2", [OLD])]
+    save(finding, replicas, READ_TS, b"qq/cold-keys/run/key/001")
+    story = finding.story()
+    assert "step 1 was on kv1, but not on kv2. It is below the safe point" in story.observed[0]
+    assert "delete mark" in story.inferred[0]
+
+
+def test_a_crash_has_its_panic_its_backtrace_and_the_events_of_its_region(finding):
+    end = ServerExit(500 * MS, "kv1", 1, "crash", ['[FATAL] ["[region 7] 8 gap"] [backtrace="0: apply\\n1: poll\\n"]'])
+    finding.details = {"exits": msgspec.to_builtins([end])}
+    finding.anomalies = [Anomaly("server-crash", [], f"the server {end.describe()}")]
+    finding.log(400, "kv1", "restored snapshot")
+    finding.log(600, "kv2", ELECTED)
+    story = finding.story()
+    assert (story.crash.panic, story.crash.backtrace) == ('[FATAL] ["[region 7] 8 gap"]', ["0: apply", "1: poll"])
+    assert [step.what for step in story.steps] == ["restored a Raft snapshot"]
+
+
+def test_damaged_evidence_costs_only_its_own_part(finding, monkeypatch):
+    finding.folder.records.write_text("[{")
+    story = finding.story(ASYNC)
+    assert story.steps
+    assert story.missing[0].startswith("The MVCC records cannot be shown")
+    monkeypatch.setattr(build, "find_focus", None)
+    assert "incomplete" in build.build_story(finding.folder, finding.results(), finding.history()).missing[0]
+
+
+def test_report_and_terminal_lead_with_the_faults_that_touched_it(finding):
+    finding.bank.fault("kill", 200 * MS, 300 * MS, ["kv9"], {})
+    finding.bank.fault("split", 200 * MS, 200 * MS, ["kv1"], {"region": 77})
+    finding.bank.fault("merge", 200 * MS, 200 * MS, ["kv2"], {"region": 5, "into": REGION})
+    finding.log(400, "kv1", f"<b>conflict of {START_TS}", region=77)
+    save(finding, [replica("kv1", [DUE, OLD])])
+    story = finding.story(request("Get", 200), request("Prewrite", 300, faults=(("late", 150),)))
+    assert [fault.kind for fault in story.touching] == ["requests", "merge"]
+    results, history = finding.results(), finding.history()
+    first_screen, _, folded = render_report(results, history, folder=finding.folder).partition("<details")
+    for text in (first_screen, " ".join(run_text(results, overview(history), story=story).split())):
+        assert "Stale read: account 0" in text
+        assert "Prewrite of account 0: timed out, and delivered 150 ms late" in text
+        assert "kv9" not in text
+    assert "was due" in first_screen
+    assert "kv9 was killed" in folded
+    assert "&lt;b&gt;conflict of 92000" in folded
