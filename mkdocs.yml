@@ -96,6 +96,7 @@ nav:
       - reference/limits.md
       - reference/report.md
       - reference/run-folder.md
+      - reference/request-trace.md
       - reference/reach.md
       - reference/performance.md
       - compatibility.md

@@ -19,7 +19,6 @@ from quorumquake.harness.history.trace_file import FILE_BYTES, Block, append_blo
 from quorumquake.harness.workers.pool import WorkerPool
 
 UPKEEP_S: Final = 2.0
-KEPT_FINDINGS: Final = 3  # the first epochs with a report keep their requests, however long the run is
 
 _UNWATCHED: Final = "The trace has only the harness's own requests, because no relay could watch the driver."
 _PRUNED: Final = "The requests of older epochs were removed, to limit the size of the trace."
@@ -72,8 +71,14 @@ class RequestTracing(Feature):
                 self._save(buffer)
 
     def _save(self, buffer: Path) -> None:
+        """Move the requests of a buffer into the trace, and remove it."""
+        trace = self._folder.requests
         for block in read_buffer(buffer):
-            append_block(self._folder.requests, block or Block(note=_DAMAGED))
+            is_full = trace.exists() and trace.stat().st_size >= FILE_BYTES
+            if block and block.requests and is_full:
+                append_block(trace, Block(dropped={"size": len(block.unpack())}))
+            else:
+                append_block(trace, block or Block(note=_DAMAGED))
         buffer.unlink()
 
 
@@ -90,11 +95,10 @@ def _is_abandoned(buffer: Path) -> bool:
 def prune_traces(folder: RunFolder, most_bytes: int) -> None:
     """Remove the oldest traces of checked epochs until the others fit ``most_bytes``. Raises OSError.
 
-    The first epochs with a finding keep theirs. So do their neighbours, because epochs overlap in time.
+    The few epochs with a report keep theirs. So do their neighbours, because epochs overlap in time.
     """
     epochs = epochs_of(folder)
-    needed = [each.number for each in epochs if each.report.exists()][:KEPT_FINDINGS]
-    needed += [each.number for each in epochs if not each.summary.exists()]
+    needed = [each.number for each in epochs if each.report.exists() or not each.summary.exists()]
     kept = {number + step for number in needed for step in (-1, 0, 1)}
     total = 0
     for epoch in reversed(epochs):

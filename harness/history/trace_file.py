@@ -26,7 +26,7 @@ PAGES: Final = 4
 DROP_REASONS: Final = {  # in the order of their counters, which follow the pages
     "sender": "their transactions had sent too many",
     "size": "its file had reached the size limit",
-    "disk": "the disk was full or too slow",
+    "disk": "the disk was nearly full or too slow",
 }
 DAMAGE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, zlib.error, struct.error)
 

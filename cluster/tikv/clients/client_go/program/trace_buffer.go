@@ -21,6 +21,7 @@ import (
 const (
 	blockMarker    = "\xc1qqtrace1"
 	traceFileBytes = 128 << 20
+	spareDiskBytes = 512 << 20 // stay free, because a run fails if its history finds no room
 	pageBytes      = 256 << 10
 	pageCount      = 4
 	lengthBytes    = 4 // before each entry of a page; a length of 0 ends the page
@@ -231,6 +232,10 @@ func (b *pagedBuffer) appendBlock(block []byte) error {
 	defer file.Close()
 	if info, err := file.Stat(); err == nil && info.Size() >= traceFileBytes {
 		return errTraceIsFull
+	}
+	var disk syscall.Statfs_t
+	if syscall.Statfs(b.path, &disk) == nil && disk.Bavail*uint64(disk.Bsize) < spareDiskBytes {
+		return syscall.ENOSPC
 	}
 	_, err = file.Write(block)
 	return err
