@@ -5,9 +5,10 @@ Such a cluster has a method ``facilities()``. A run reads the result only throug
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Protocol
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
@@ -18,6 +19,7 @@ if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none
     from quorumquake.cluster.hosts.pods.api import Namespace
     from quorumquake.cluster.proxy import Proxy
     from quorumquake.harness.core.reach import Reach
+    from quorumquake.harness.history.kept_data import KeptData
 
 
 class Facilities(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,6 +40,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         failure: returns why a part of the harness in the cluster has failed, which ends the run; else nothing.
         postpone_stop: returns a context in which ``stop`` leaves the servers running and reachable, and all calls of
             ``run`` share one event loop. Its end stops the cluster.
+        save_data: kills the servers and copies their data into a folder, if they were made for this run.
         pruner: frees the memory of a long simulated run.
         reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
     """
@@ -57,6 +60,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     notes: Callable[[], Sequence[str]] = tuple
     failure: Callable[[], str] = str
     postpone_stop: Callable[[], AbstractContextManager[None]] = nullcontext
+    save_data: Callable[[Path], Coroutine[Any, Any, KeptData]] | None = None
 
 
 def facilities_of(cluster: Cluster) -> Facilities:

@@ -49,6 +49,7 @@ from quorumquake.cluster.hosts.host import STOP_S, Host, MachineLimits
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.process import require_memory
+from quorumquake.cluster.saved_docker import save_data
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.disk_size import disk_size
@@ -74,7 +75,6 @@ Origin = Literal["for a run", "to stay", "existing"]
 
 MEMORY_PER_NODE_MB: Final = 200
 QUICK_STOP_S: Final = 10
-_OTHER_IMAGES: Final = "choose others with --pd-image, --kv-image and --version"
 
 
 class DockerCluster(TikvCluster):
@@ -98,6 +98,7 @@ class DockerCluster(TikvCluster):
     """
 
     name = "docker"
+    image_advice = "choose others with --pd-image, --kv-image and --version"  # if an image is missing
 
     def __init__(
         self,
@@ -288,12 +289,14 @@ class DockerCluster(TikvCluster):
     def facilities(self) -> Facilities:
         """Return the cluster's optional parts: metrics reader, proxy, node upgrader and configuration messages."""
         notes = tuple if self._origin == "existing" else self.setup.notes
+        save = partial(save_data, self.hosts.values(), self.layout.options)
         return msgspec.structs.replace(
             super().facilities(),
             upgrades=self.upgrades,
             notes=notes,
             failure=lambda: self.relay.failure,
             postpone_stop=self.postpone_stop,
+            save_data=save if self._origin == "for a run" else None,
         )
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
@@ -323,6 +326,9 @@ class DockerCluster(TikvCluster):
         if self.disks:
             await self.disks.sync()
         self.facts |= await self._image_ids()
+        self.facts["machine"] = await asyncio.to_thread(locality.describe_machine, self._engine, self.shares_machine)
+        if self._origin == "for a run":
+            self.facts["settings"] = {role: self.setup.public_settings(role) for role in PROGRAMS}
         if self.zoned:
             self.facts |= await self.zoned.begin(on_step)
 
@@ -333,7 +339,8 @@ class DockerCluster(TikvCluster):
         require(count * MEMORY_PER_NODE_MB, f"{count} nodes", "choose fewer with --pd and --kv")
         on_step("looking for the images, and pulling missing ones")
         tags = ("", self.upgrades.tag) if self.upgrades else ("",)
-        await ensure_images(self._engine, [layout.image(role, tag) for tag in tags for role in PROGRAMS], _OTHER_IMAGES)
+        images = [layout.image(role, tag) for tag in tags for role in PROGRAMS]
+        await ensure_images(self._engine, images, self.image_advice)
         if self.needs_relay:
             on_step("starting the relay of Raft messages")
             await self.relay.start()

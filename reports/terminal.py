@@ -31,7 +31,9 @@ from quorumquake.harness.core.text import (
     printable,
 )
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, code_of
+from quorumquake.harness.history.kept_data import describe_kept_data
 from quorumquake.harness.history.leaders import LeaderChange
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.reports.console import as_json
 from quorumquake.reports.epoch_words import epoch_lines
@@ -197,6 +199,8 @@ def run_text(
     if run:
         page.verbatim("run", str(run))
         page.verbatim("replay", shlex.join(["quorumquake", "replay", str(run), *replay_options]))
+        if data := describe_kept_data(RunFolder(run), str(run)):
+            page.verbatim("data", data)
     return page.text()
 
 

@@ -116,6 +116,7 @@ class TikvCluster(HostCluster):
             self.facts["cluster_id"] = await self.api.cluster_id()
             self.facts["max_replicas"] = await self.api.replicas()
             self.facts["regions"] = len(await self.api.regions())
+            self.facts |= await self.api.build_facts()
         await self.client_links.open(server.host for server in self.servers)
         await self.pd.look()
 

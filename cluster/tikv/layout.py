@@ -168,7 +168,7 @@ def store_layers(options: DockerOptions) -> dict[str, dict[str, Any]]:
 
 
 def layer_named(name: str) -> dict[str, Any]:
-    """Return the TiKV settings in the bundled configuration overlay ``name``, one of ``DockerOptions.kv_layers``."""
+    """Return the TiKV settings in the bundled configuration overlay ``name``, such as ``deep``."""
     return parse_toml(_own_config(f"tikv-{name}").decode(), name)
 
 

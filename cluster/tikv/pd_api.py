@@ -287,7 +287,7 @@ class PdApi:
         return int((await self._ask("GET", "/cluster"))["id"])
 
     async def facts(self) -> dict[str, Any]:
-        """Return ``pd_version``, ``cluster_id`` and ``stores`` for the report. Never raises.
+        """Return ``pd_version``, ``cluster_id``, ``stores`` and ``git_hashes`` for the report. Never raises.
 
         Leaves out what PD does not answer, or answers in another format.
         """
@@ -296,7 +296,16 @@ class PdApi:
             facts["pd_version"] = await self.version()
             facts["cluster_id"] = await self.cluster_id()
             facts["stores"] = [msgspec.structs.asdict(store) for store in await self.stores()]
+            facts |= await self.build_facts()
         return facts
+
+    async def build_facts(self) -> dict[str, Any]:
+        """Return ``git_hashes``, the commits from which PD and the stores were built; nothing if PD does not say."""
+        with contextlib.suppress(PdError, LookupError, TypeError, AttributeError):
+            members = (await self._ask("GET", "/members"))["members"]
+            stores = [entry["store"] for entry in (await self._ask("GET", "/stores"))["stores"]]
+            return {"git_hashes": {"pd": _git_hashes(members), "tikv": _git_hashes(stores)}}
+        return {}
 
     async def tso_physical_ms(self, address: str) -> float | None:
         """Return the physical part of the last timestamp that this member saved, or None if it allocates none."""
@@ -364,6 +373,11 @@ class PdApi:
         if name in await self.schedulers():
             await self._ask("DELETE", f"/schedulers/{name}")
 
+    async def stop_moving_replicas(self) -> None:
+        """Keep PD from moving, adding and removing replicas, and from merging regions."""
+        kinds = ("region", "replica", "merge", "hot-region")
+        await self._ask("POST", "/config", {f"{kind}-schedule-limit": 0 for kind in kinds})
+
     async def evict_leaders(self, store_id: int) -> None:
         """Keep moving leaders away from a store."""
         await self._ask("POST", "/schedulers", {"name": _EVICT, "store_id": store_id})
@@ -408,6 +422,12 @@ class PdApi:
                 return _json(answer.text)
             failures.append(f"{address}: {answer.status_code} {answer.text.strip()[:200]}")
         raise PdError("; ".join(failures))
+
+
+def _git_hashes(servers: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Return the distinct commits of servers. A build without git has words such as ``None`` instead."""
+    found = {str(server.get("git_hash")) for server in servers}
+    return sorted(each for each in found if re.fullmatch(r"[0-9a-f]{7,64}(-dirty)?", each))
 
 
 def _text(error: Exception) -> str:

@@ -17,7 +17,8 @@ from quorumquake.cluster.tikv.layout import config_of, plain_settings, replicas_
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.varied_settings import draw_settings, refuses_titan, too_new_for
 from quorumquake.harness.config.options import DockerOptions
-from quorumquake.harness.config.toml_file import toml_value
+from quorumquake.harness.config.toml_file import parse_toml, toml_value
+from quorumquake.harness.core.errors import QuorumquakeError
 
 ONE_REPLICA: Final = (
     "max-replicas is 1, so each fault of a store takes its regions away: the run tests no replication, and may show "
@@ -99,6 +100,14 @@ class StoreSetup:
     def config(self, role: str) -> bytes:
         """Return the configuration file of a server."""
         return config_of(self._options, role, [*self.added(), *self.varied()])
+
+    def public_settings(self, role: str) -> list[str]:
+        """Return a server's configuration as lines of TOML, without the table ``security``, which may have secrets."""
+        try:
+            table = parse_toml(self.config(role).decode("utf-8-sig", "replace"), "the configuration")
+        except QuorumquakeError as error:  # a server may accept a file that is beyond our limits
+            return [f"# {error}"]
+        return as_lines({key: value for key, value in each_setting(table) if not key.startswith("security.")})
 
     def serves_only_raw_keys(self) -> bool:
         """Return whether the stores refuse transactions."""

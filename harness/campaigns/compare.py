@@ -12,7 +12,7 @@ from quorumquake.checkers.run.upgrade_steps import UpgradeStep
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
-from quorumquake.harness.config.options import ACCESS, CLIENT, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import listed
@@ -32,6 +32,7 @@ from quorumquake.workloads.parts.registry import workload_class
 # Options that may differ: they name the release, or do not change what a run does.
 FREE: Final = frozenset(
     {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to", *ACCESS}
+    | KEPT_DATA.keys()
 )
 Known = Sequence[KnownAnomaly] | None  # what is accepted; None: what each run accepted
 TESTS: Final = frozenset({"nemesis", "workload-opt"})  # options that make another test of a workload

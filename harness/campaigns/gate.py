@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import itertools
 import operator
 import re
@@ -23,6 +24,7 @@ from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.reach import ROWS, Reach, total_reach
 from quorumquake.harness.core.text import count, upper_first
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import added_workloads, plan_run, spec_of, used_client
 from quorumquake.reports.console import say
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome
@@ -136,11 +138,12 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
     interrupted = False
     simulated = all(spec.simulated for spec in rounds[0].values())
     with LiveRuns(sum(map(len, rounds))) as live, processes(simulated=simulated) as executor:
+        runner = _GateRunner(executor)
         for number, specs in enumerate(rounds):
             if number and time.monotonic() - begun + longest_s > budget_s:
                 break
             before = time.monotonic()
-            outcomes |= _run_round(specs, executor, limits, live)
+            outcomes |= _run_round(specs, runner, limits, live)
             if interrupted := any(each.code == ExitCode.INTERRUPTED for each in outcomes.values()):
                 break
             longest_s = max(longest_s, time.monotonic() - before)
@@ -210,7 +213,7 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
     common = read_options(gate.options, RUN | SERVERS)
     if gate.known:
         common |= read_options({"known": gate.known}, KNOWN)
-    of_runs = ("out", "known", "hosts", "trace-url", "deep", *ACCESS, *CLIENT)
+    of_runs = ("out", "known", "hosts", "trace-url", "deep", "no-keep-data", *ACCESS, *CLIENT)
     common = with_typed(common, {name: typed[name] for name in of_runs if name in typed})
     clusters = [{"version": version} for version in gate.versions] or [{}]
     if gate.upgrade:
@@ -229,8 +232,29 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
         yield name, spec_of(workload, {**options[workload], **own}, {}, nemesis_is_default=is_open)
 
 
+class _GateRunner:
+    """Carries out the runs of a gate. Once a run has kept the data of its servers, the later ones keep none."""
+
+    def __init__(self, executor: Executor) -> None:
+        self._executor = executor
+        self._has_data = False
+
+    def run(self, specs: Mapping[str, RunSpec]) -> dict[str, RunOutcome]:
+        if not any(spec.cluster_choice.new_servers for spec in specs.values()):
+            return run_all(specs, self._executor, lambda *_: None)
+        outcomes: dict[str, RunOutcome] = {}
+        for name, spec in specs.items():
+            chosen = dataclasses.replace(spec, no_keep_data=spec.no_keep_data or self._has_data)
+            outcomes |= run_all({name: chosen}, self._executor, self._note_data)
+        return outcomes
+
+    def _note_data(self, _name: str, outcome: RunOutcome) -> None:
+        if outcome.folder and RunFolder(Path(outcome.folder)).data.is_dir():
+            self._has_data = True
+
+
 def _run_round(
-    specs: Mapping[str, RunSpec], executor: Executor, limits: list[GateLimit], live: LiveRuns
+    specs: Mapping[str, RunSpec], runner: _GateRunner, limits: list[GateLimit], live: LiveRuns
 ) -> dict[str, RunOutcome]:
     """Execute the runs, and return their outcomes by name, after checking them against the performance limits.
 
@@ -239,7 +263,7 @@ def _run_round(
     outcomes: dict[str, RunOutcome] = {}
     left = dict(specs)
     for attempt in range(1, ATTEMPTS + 1):
-        found = run_all(left, executor, lambda *_: None)
+        found = runner.run(left)
         left = {name: specs[name] for name, each in found.items() if each.code == ExitCode.ENVIRONMENT}
         for name, outcome in found.items():
             if name not in left or attempt == ATTEMPTS:

@@ -39,7 +39,8 @@ def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path |
     require_names("past bug", names, files)
     options = {name: value for name, value in typed.items() if name != "format"}
     programs = {name: files[name] for name in names or files if files[name].suffix == ".json"}
-    specs = {name: read_scenario(files[name], options).spec for name in names or files if name not in programs}
+    of_runs = {**options, "no-keep-data": True}
+    specs = {name: read_scenario(files[name], of_runs).spec for name in names or files if name not in programs}
     outcomes: dict[str, RunOutcome] = {}
     with LiveRuns(len(specs)) as live, processes(simulated=False) as executor:
 

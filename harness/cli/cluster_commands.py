@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from pathlib import Path
 from typing import Any
 
@@ -12,12 +13,17 @@ from quorumquake.cluster.hosts.docker.locality import shares_machine
 from quorumquake.cluster.hosts.docker.objects import FoundCluster, clusters_with_disks, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_abandoned_folders
 from quorumquake.cluster.hosts.docker.remote import require_unlocked
+from quorumquake.cluster.restored_docker import RestoredCluster
 from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned, layout_of
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config.cluster_choice import KEPT, parse_cluster
 from quorumquake.harness.config.given_options import docker_options, read_file
+from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.history.kept_data import KeptData, read_kept_data
+from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.run_folder import Journal, RunFolder, open_entries
+from quorumquake.harness.system.signals import StopRequest
 from quorumquake.nemesis.journal_healing import heal_from_journal
 from quorumquake.reports.console import as_json, say, show
 
@@ -28,15 +34,57 @@ def up(name: str, typed: dict[str, Any], config: Path | None) -> ExitCode:
     cluster = DockerCluster.new(options, name)
     for note in cluster.setup.notes():
         say(note)
+    _start_to_stay(cluster)
+    show(f"{KEPT}{name}")
+    return ExitCode.VALID
+
+
+def restore(run: Path, name: str, typed: dict[str, Any]) -> ExitCode:
+    """Start a cluster from a copy of the data that a run has kept, and say how to read from it and to remove it."""
+    folder = RunFolder.open(run)
+    kept = read_kept_data(folder) or KeptData(why_not="only an invalid run with --cluster docker keeps it")
+    if kept.why_not:
+        raise UsageError(f"{run} has no data of its servers: {kept.why_not}")
+    for option, value in kept.used_options():
+        if typed.get(option, SERVERS[option].default) != value:
+            command = kept.restore_command(str(run))
+            raise UsageError(f"the data needs --{option} {value!r}; if you trust that, run `{command}`")
+    cluster = RestoredCluster(name, kept, folder.data)
+    _start_to_stay(cluster)
+    for problem in cluster.problems:
+        say(f"warning: {problem}")
+    stores = cluster.servers.of("tikv")
+    say(f"stores: {', '.join(f'{each.name} at {each.host_port}' for each in stores)}")
+    store, key = _saved_example(folder, [each.name for each in stores])
+    say("to read the records of a key on one store, without resolving its lock:")
+    tikv_ctl = f"docker exec qq-{name}-{store} /tikv-ctl --host {cluster.servers[store].host_port}"
+    say(f"  {tikv_ctl} mvcc --show-cf lock,write,default -k 'z{key}'")
+    say(f"to remove the cluster, and free its subnet for other runs:\n  quorumquake cluster down {name}")
+    show(f"{KEPT}{name}")
+    return ExitCode.VALID
+
+
+def _saved_example(folder: RunFolder, stores: list[str]) -> tuple[str, str]:
+    """Return a store with a replica of an anomaly's key, and that key as tikv-ctl takes it; else a placeholder."""
+    with contextlib.suppress(UsageError, ValueError):
+        for key in (key for capture in reversed(read_captures(folder)) for key in capture.keys):
+            if holders := [replica.node for replica in key.replicas if replica.node in stores]:
+                escaped = re.sub(rb"[^\w/-]", lambda byte: b"\\%03o" % ord(byte[0]), bytes.fromhex(key.encoded))
+                return holders[0], escaped.decode()
+    return stores[0], "ENCODED_KEY"
+
+
+def _start_to_stay(cluster: DockerCluster) -> None:
+    """Start a new cluster and say where it is. If that fails or is interrupted, remove it."""
+    name = cluster.layout.name
     try:
         asyncio.run(_up(cluster))
     except BaseException:
-        asyncio.run(cluster.undo_start())
+        with StopRequest(patient=True).on_signals():
+            asyncio.run(cluster.undo_start())
         raise
     where = "" if cluster.shares_machine else f", inside the Docker network qq-{name}"
     say(f"{name} is ready: PD at {', '.join(cluster.pd_addresses)}{where}")
-    show(f"{KEPT}{name}")
-    return ExitCode.VALID
 
 
 async def _up(cluster: DockerCluster) -> None:

@@ -33,6 +33,7 @@ from quorumquake.harness.config.options import (
     CERTIFICATES,
     CLIENT,
     HOSTS,
+    KEPT_DATA,
     KNOWN,
     KUBERNETES,
     OUT,
@@ -213,7 +214,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
 
 @cli.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@takes({"deep": RUN["deep"]}, CLIENT, ACCESS, HOSTS, KNOWN, OUT, TRACES, OUTPUT)
+@takes({"deep": RUN["deep"]}, CLIENT, ACCESS, HOSTS, KNOWN, OUT, KEPT_DATA, TRACES, OUTPUT)
 @_JUNIT
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Run everything that a release must pass.
@@ -262,6 +263,7 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
     KUBERNETES,
     {"nemesis": replace(RUN["nemesis"], help="With --hosts or k8s://: the faults that you allow.")},
     GUARANTEES,
+    KEPT_DATA,
     SERVERS,
 )
 def guarantees(typed: dict[str, Any]) -> ExitCode:
@@ -470,6 +472,19 @@ def cluster() -> None:
 def up(**options: Any) -> ExitCode:
     """Start a cluster, and print the value of --cluster for it."""
     return _load("cli.cluster_commands").up(**options)
+
+
+@cluster.command()
+@click.argument("run", type=click.Path(path_type=Path))
+@click.option("--name", metavar="NAME", default="restored", show_default=True, help="Name of the cluster.")
+@takes({name: SERVERS[name] for name in ("pd-image", "kv-image", "subnet")})
+def restore(**options: Any) -> ExitCode:
+    """Start a cluster from the data of an invalid run.
+
+    The cluster gets a copy, so RUN stays as it is. If the run had other images or another subnet than the defaults,
+    give them again.
+    """
+    return _load("cli.cluster_commands").restore(**options)
 
 
 @cluster.command()

@@ -130,7 +130,7 @@ ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
 # The options of a run that `explore` takes only in Docker, and all that a user can fix for the rounds there.
 ONLY_IN_ROUNDS: Final = {
-    name: RUN[name] for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known")
+    name: RUN[name] for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "no-keep-data")
 } | SERVERS
 FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
     name: RUN[name]

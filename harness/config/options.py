@@ -429,7 +429,9 @@ class RunSpec(RunOptions):
         """The command that repeats the run, unless a scenario says which faults and operations it has."""
         words = ["quorumquake", "run", self.workload]
         limit = RUN["time-limit"]
-        omitted = {"out", "nemesis"} if self.added else {"out"}
+        omitted = {"out", "no-keep-data"}
+        if self.added:
+            omitted.add("nemesis")
         if self.extends and self.time_limit_s == limit.read(limit.default):  # a given limit is kept
             omitted.add(limit.name)
         asked = dataclasses.replace(self, nemesis=self.asked_nemeses())
@@ -455,6 +457,7 @@ RUN: Final = options_of(RunOptions)
 SERVERS: Final = options_of(DockerOptions)
 OUTPUT: Final = options_of(Output)
 OUT: Final = {"out": RUN["out"]}
+KEPT_DATA: Final = {"no-keep-data": RUN["no-keep-data"]}
 TRACES: Final = {"trace-url": RUN["trace-url"]}
 HOSTS: Final = {"hosts": RUN["hosts"]}
 UNNAMED_HOSTS: Final = "FILE"  # ``hosts`` of a stored run: only the user may name the file

@@ -16,6 +16,7 @@ from quorumquake.harness.features.extension import Extension
 from quorumquake.harness.features.fail_fast import FailFast
 from quorumquake.harness.features.fair_locks import FairLocks
 from quorumquake.harness.features.give_up import GiveUp
+from quorumquake.harness.features.kept_data import KeptDataSection
 from quorumquake.harness.features.known import Known
 from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.features.library_blame import LibraryBlame
@@ -42,6 +43,7 @@ FEATURES: list[type[Feature]] = [
     FailFast,
     GiveUp,  # it must see the end of all that belongs to the main phase
     Pruning,
+    KeptDataSection,
     Database,
     ClientLibrary,
     DriverLimits,

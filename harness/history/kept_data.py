@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import shlex
+import shutil
 from typing import Annotated, Final, Literal
 
 import msgspec
 
 from quorumquake.harness.config.options import SERVERS
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.text import escaped
 from quorumquake.harness.history.run_folder import RunFolder, read_json
-from quorumquake.harness.system.memory import GB, amount
+from quorumquake.harness.system.memory import GB, MB, amount
 
 MOST_BYTES: Final = GB  # of all archives together
 IMAGE_OPTIONS: Final = {"pd": "pd-image", "tikv": "kv-image"}
@@ -45,18 +47,21 @@ class KeptData(msgspec.Struct, frozen=True, omit_defaults=True):
     subnet: str = ""
     nodes: Annotated[tuple[KeptNode, ...], msgspec.Meta(max_length=100)] = ()
 
-    def unusual_options(self) -> list[tuple[str, str]]:
-        """Return the images and the subnet that are not the defaults, each with the name of its option.
+    def used_options(self) -> list[tuple[str, str]]:
+        """Return the images and the subnet, each with the name of its option.
 
-        The user must give these to start a cluster, because the run folder may come from someone else.
+        The user must confirm all but the defaults, because the run folder may come from someone else.
         """
         used = [*((IMAGE_OPTIONS[node.role], node.image) for node in self.nodes), ("subnet", self.subnet)]
-        return [(name, value) for name, value in dict.fromkeys(used) if value != SERVERS[name].default]
+        return list(dict.fromkeys(used))
 
     def restore_command(self, run: str) -> str:
         """Return the command that starts a cluster from the data in the run folder ``run``."""
-        options = [word for name, value in self.unusual_options() for word in (f"--{name}", value)]
-        return shlex.join(["quorumquake", "cluster", "restore", run, *options])
+        words = ["quorumquake", "cluster", "restore", run]
+        for name, value in self.used_options():
+            if value != SERVERS[name].default:
+                words += SERVERS[name].words(value)
+        return shlex.join(words)
 
 
 def read_kept_data(folder: RunFolder) -> KeptData | None:
@@ -65,6 +70,13 @@ def read_kept_data(folder: RunFolder) -> KeptData | None:
     if kept and not kept.why_not and not folder.data.is_dir():
         return KeptData(why_not=f"the folder {folder.data.name}/ was removed")
     return kept
+
+
+def keep_no_data(folder: RunFolder, reason: str) -> None:
+    """Remove whatever data a run folder has, and record the reason if the disk allows that."""
+    shutil.rmtree(folder.data, ignore_errors=True)
+    with contextlib.suppress(EnvironmentFailure):
+        folder.write_json(folder.data_index, KeptData(why_not=reason))
 
 
 def describe_kept_data(folder: RunFolder, shown_as: str = "RUN") -> str:
@@ -81,4 +93,4 @@ def describe_kept_data(folder: RunFolder, shown_as: str = "RUN") -> str:
     if kept.why_not:
         return escaped(f"The servers' data was not kept: {kept.why_not}.")
     command = escaped(kept.restore_command(shown_as))
-    return f"The run folder has the servers' data ({amount(kept.size)}). Start a cluster from a copy: {command}"
+    return f"The servers' data was kept ({amount(max(kept.size, MB))}). To start a cluster from a copy: {command}"

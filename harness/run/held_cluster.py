@@ -18,6 +18,7 @@ from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import Feature
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.kept_data import keep_no_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.tasks import unless_stopped
@@ -26,6 +27,7 @@ from quorumquake.harness.system.signals import STOPPING
 T = TypeVar("T")
 
 STEP_S: Final = 120.0  # for each kind of evidence
+_NOT_WANTED: Final = "the run had --no-keep-data, as do those of shrink, of past-bugs and of a gate that has failed"
 
 
 class HeldCluster:
@@ -38,6 +40,7 @@ class HeldCluster:
     """
 
     def __init__(self, plan: Plan, folder: RunFolder, watcher: Watcher) -> None:
+        self._plan = plan
         self._cluster = plan.cluster
         self._folder = folder
         self._watcher = watcher
@@ -75,7 +78,7 @@ class HeldCluster:
             raise KeyboardInterrupt
 
     def save_evidence(self, features: Sequence[Feature], results: Results, history: History) -> None:
-        """Call ``after_check`` of the features. A failure only adds a warning to the results."""
+        """Call ``after_check`` of the features, then keep the data of an invalid run. A failure is only recorded."""
         self._may_raise = False
         if not self._cluster.pd_addresses:
             return
@@ -86,6 +89,26 @@ class HeldCluster:
                 self._cluster.run(self._limited(feature.after_check(results, history)))
             except Exception as error:  # noqa: BLE001 (evidence never changes a verdict)
                 results.warnings.append(f"some evidence was not saved: {describe(error)[0]}")
+        if results.valid is False and (reason := self._keep_data(results)):
+            keep_no_data(self._folder, reason)
+
+    def _keep_data(self, results: Results) -> str:
+        """Copy the data of all servers into the run folder. Return why that was not done; empty if it was."""
+        folder = self._folder
+        save_data = facilities_of(self._cluster).save_data
+        if save_data is None:
+            return "the cluster was not made for this run"
+        if self._plan.spec.no_keep_data:
+            return _NOT_WANTED
+        try:
+            if self._plan.why_keep_no_data and (reason := self._plan.why_keep_no_data(results)):
+                return reason
+            self._watcher.say("keeping the data of the servers")
+            folder.data.mkdir()
+            folder.write_json(folder.data_index, self._cluster.run(self._limited(save_data(folder.data))))
+        except Exception as error:  # noqa: BLE001 (evidence never changes a verdict)
+            return describe(error)[0]
+        return ""
 
     async def _limited(self, work: Coroutine[Any, Any, T]) -> T:
         """Await ``work``, but cancel it and raise EnvironmentFailure after ``STEP_S`` or a signal."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final, get_args
 
 import msgspec
@@ -36,6 +36,7 @@ from quorumquake.harness.core.interfaces import HasModes, Workload
 from quorumquake.harness.core.op import ReadFrom
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.traces import TRACEPARENT
+from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import AddedFaults
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.run.asked import read_asked_run
@@ -65,7 +66,8 @@ class Plan(msgspec.Struct):
     """A run that is ready to start. ``run_id`` is a part of the keys that the workload uses.
 
     The ids of its traces follow from ``trace_seed``, which is empty if it sends none. ``driver`` is None for
-    tikv-client and the pinned client-go.
+    tikv-client and the pinned client-go. ``why_keep_no_data`` gets the results of an invalid run; if it returns a
+    reason, the run does not keep the data of its servers.
     """
 
     spec: RunSpec
@@ -76,6 +78,7 @@ class Plan(msgspec.Struct):
     schedule: Schedule
     trace_seed: str = ""
     driver: Driver | None = None
+    why_keep_no_data: Callable[[Results], str] | None = None
 
 
 def plan_run(spec: RunSpec) -> Plan:

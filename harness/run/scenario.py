@@ -36,7 +36,17 @@ from quorumquake.workloads.parts.registry import make_workload
 
 FORMAT: Final = 1
 # The list of faults replaces the first three. A scenario does not depend on the folder where it was recorded.
-_NOT_IN_FILE: Final = ("nemesis", "nemesis-interval", "lease-step", "out", "mapping", "known", "hosts", "image")
+_NOT_IN_FILE: Final = (
+    "nemesis",
+    "nemesis-interval",
+    "lease-step",
+    "out",
+    "mapping",
+    "known",
+    "hosts",
+    "image",
+    "no-keep-data",
+)
 _OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE}
 _MODES: Final = {
     "locks": choice(*get_args(Locks)),

@@ -172,7 +172,7 @@ class DockerHost:
         if find_environment:
             self._environment |= await find_environment()
         await self._engine.call(self._create_server, self.image)
-        await self._engine.call(self._engine.api.put_archive, self._server, "/", tar_archive(path, content))
+        await self.write_file(path, content)
 
     def _create_network(self) -> None:
         api = self._engine.api
@@ -225,6 +225,24 @@ class DockerHost:
         with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as archive:
             file = archive.extractfile(archive.getmembers()[0])
             return file.read() if file else b""
+
+    async def write_file(self, path: str, content: bytes) -> None:
+        """Create or replace a file in the server's container. Raises EnvironmentFailure."""
+        await self.import_files(tar_archive(path, content))
+
+    async def import_files(self, archive: bytes | Iterator[bytes]) -> None:
+        """Unpack a tar archive at the root of the server's container. Raises EnvironmentFailure."""
+        await self._engine.call(self._engine.api.put_archive, self._server, "/", archive)
+
+    async def export_volume(self, consume: Callable[[Iterator[bytes]], None]) -> None:
+        """Call ``consume`` in a thread, with a tar stream of the server's files. Raises EnvironmentFailure."""
+
+        def export() -> None:
+            chunks, _ = self._engine.api.get_archive(self._server, self._spec.volume)
+            with contextlib.closing(chunks):  # the engine cannot remove the container while the stream is open
+                consume(chunks)
+
+        await self._engine.call(export)
 
     def _labels(self, part: str) -> dict[str, str]:
         return {CLUSTER: self._cluster, NODE: self.name, ROLE: self.role, PART: part}

@@ -23,6 +23,8 @@ from quorumquake.cluster.api import Capability
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, PART, Engine, remove_container
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
 from quorumquake.cluster.hosts.host import MachineLimits
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.memory import amount
 
 NEEDS_THIS_MACHINE: Final = Capability(False, "the Docker engine does not share this machine's processes and network")
 
@@ -119,3 +121,16 @@ def _is_beside_us(pid: int) -> bool:
 def _status(pid: int, field: str) -> list[str]:
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return next((line.split()[1:] for line in lines if line.startswith(f"{field}:")), [])
+
+
+def describe_machine(engine: Engine, is_this_one: bool) -> dict[str, str]:
+    """Return the operating system and the hardware of the engine's machine, as far as they are known. Blocks."""
+    found = {"kernel": engine.kernel}
+    with contextlib.suppress(EnvironmentFailure, OSError):
+        for name, key in (("os", "OperatingSystem"), ("architecture", "Architecture"), ("cpus", "NCPU")):
+            found[name] = str(engine.info.get(key) or "")
+        if memory := engine.info.get("MemTotal"):
+            found["memory"] = amount(memory)
+        if is_this_one and (model := re.search(r"model name\s*: (.+)", Path("/proc/cpuinfo").read_text())):
+            found["cpu"] = model[1]
+    return {name: fact for name, fact in found.items() if fact}

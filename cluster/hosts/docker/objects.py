@@ -38,6 +38,10 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 ROOT: Final = Path("/var/lib/quorumquake/disks")
 
 
+class SubnetInUse(EnvironmentFailure):
+    """Another network of the engine overlaps the subnet of a new cluster."""
+
+
 class FoundCluster(msgspec.Struct, frozen=True):
     """A cluster that exists, completely or in parts. Without its network it has only a name.
 
@@ -135,7 +139,7 @@ def create_network(engine: Engine, name: str, subnet: str, options: bytes, owner
             raise
         names = ", ".join(found.name for found in find_clusters(engine))
         hint = f", or remove an old cluster ({names}) with `quorumquake cluster clean` or `down`" if names else ""
-        raise EnvironmentFailure(f"the subnet {subnet} is in use: choose another one with --subnet{hint}") from None
+        raise SubnetInUse(f"the subnet {subnet} is in use: choose another one with --subnet{hint}") from None
 
 
 def remove_cluster(engine: Engine, name: str) -> list[str]:

@@ -76,6 +76,18 @@ def _grouped(rounds: Sequence[Round]) -> dict[tuple[str, str], list[Round]]:
     return groups
 
 
+def anomaly_groups(rounds: Sequence[Round]) -> frozenset[tuple[str, str]]:
+    """Return the name and the signature of each symptom of the invalid rounds."""
+    return frozenset(_grouped([each for each in rounds if each.code == ExitCode.ANOMALY]))
+
+
+def why_no_data(symptoms: Sequence[Symptom], earlier_groups: frozenset[tuple[str, str]]) -> str:
+    """Return why an invalid round keeps no data of its servers; empty if it is the first of a group."""
+    if all((each.name, each.signature) in earlier_groups for each in symptoms):
+        return "an earlier round of the search had the same finding"
+    return ""
+
+
 def deserves_folder(ended: Round, earlier: Sequence[Round]) -> bool:
     """Return whether a round has a symptom of which the earlier rounds have kept too few run folders."""
     kept = _grouped([each for each in earlier if each.folder])

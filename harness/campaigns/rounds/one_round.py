@@ -21,7 +21,7 @@ import msgspec
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
-from quorumquake.harness.campaigns.rounds.findings import failure_symptom, symptoms_of
+from quorumquake.harness.campaigns.rounds.findings import failure_symptom, symptoms_of, why_no_data
 from quorumquake.harness.campaigns.rounds.of_programs import fuzz_for_round, symptoms_of_programs
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, Symptom
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
@@ -50,6 +50,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
         given: the options that the user has fixed for all rounds.
         accepted: the entries in the file of ``--known``, which another machine may lack.
         scratch: the folder below which the run records; None: the machine's folder for temporary files.
+        earlier_groups: the ``anomaly_groups`` of the rounds that have ended.
     """
 
     number: int
@@ -58,6 +59,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
     given: Mapping[str, Any]
     accepted: tuple[KnownAnomaly, ...] = ()
     scratch: str | None = None
+    earlier_groups: frozenset[tuple[str, str]] = frozenset()
 
 
 class RoundResult(msgspec.Struct, frozen=True):
@@ -154,6 +156,9 @@ def _run_workload(order: RoundOrder, scratch: str) -> Round:
     scenario = None
     try:
         plan = plan_run(dataclasses.replace(round_spec(order), out=scratch))
+        plan = msgspec.structs.replace(
+            plan, why_keep_no_data=lambda results: why_no_data(symptoms_of(results), order.earlier_groups)
+        )
         scenario = scenario_of(plan.spec, plan.schedule)
         finished = run(plan, stopwatch)
         scenario = scenario_of(plan.spec, plan.schedule, finished.results)

@@ -14,7 +14,7 @@ from typing import Final
 
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s, states_of
-from quorumquake.harness.campaigns.rounds.findings import deserves_folder
+from quorumquake.harness.campaigns.rounds.findings import anomaly_groups, deserves_folder, why_no_data
 from quorumquake.harness.campaigns.rounds.machines import TICK_S, Machine
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, run_round
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, SearchTally, write_tally
@@ -22,6 +22,8 @@ from quorumquake.harness.config.command_options import ExploreOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.history.kept_data import keep_no_data
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.console import say
 from quorumquake.reports.many_runs import verdict_of
 
@@ -100,7 +102,9 @@ class RoundSearch:
             words += ["--nemesis", ",".join(recipe.nemeses) or "none", *recipe.choices()]
         say(f"round {tally.drawn}{where}, {length_s:g} s: {' '.join(words)}")
         scratch = None if machine.address else str(self._folder)
-        return RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch)
+        return RoundOrder(
+            tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, anomaly_groups(tally.rounds)
+        )
 
     def _collect(self, machine: Machine) -> str:
         """Record the round of a machine if it has ended. Return why the machine is unusable; empty if it is usable."""
@@ -135,6 +139,9 @@ class RoundSearch:
             with zipfile.ZipFile(io.BytesIO(result.archive)) as archive:
                 archive.extractall(self._folder / result.folder_name)
             ended.folder = result.folder_name
+            kept = RunFolder(self._folder / ended.folder)
+            if kept.data.exists() and (reason := why_no_data(ended.symptoms, anomaly_groups(earlier))):
+                keep_no_data(kept, reason)  # another machine has found the same meanwhile
         write_tally(self._folder, self._tally)
         self._announce_end(ended, earlier)
 

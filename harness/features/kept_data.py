@@ -1,0 +1,20 @@
+"""Shows in the report what became of the servers' data, which ``harness.run.held_cluster`` keeps."""
+
+from __future__ import annotations
+
+from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import Feature
+from quorumquake.harness.history.kept_data import describe_kept_data
+from quorumquake.harness.history.run_folder import RunFolder
+
+
+class KeptDataSection(Feature):
+    """Says how to start a cluster from the data of an invalid run, or why the run has none."""
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        if not (text := describe_kept_data(folder)):
+            return []
+        gist = "kept in the run folder" if folder.data.is_dir() else "not kept"
+        return [Section("data", "Data of the servers", gist, "<p>{{ text }}</p>", {"text": text}, "after anomalies")]
