@@ -54,6 +54,7 @@ nav:
   - Begin:
       - how-to/install.md
       - how-to/invalid-run.md
+      - how-to/kept-data.md
       - how-to/write-a-workload.md
       - how-to/client-rust.md
       - how-to/write-a-driver.md

@@ -197,11 +197,15 @@ def run_text(
     if report:
         page.verbatim("report", str(report))
     if run:
-        page.verbatim("run", str(run))
-        page.verbatim("replay", shlex.join(["quorumquake", "replay", str(run), *replay_options]))
-        if data := describe_kept_data(RunFolder(run), str(run)):
-            page.verbatim("data", data)
+        _add_run_folder(page, run, replay_options)
     return page.text()
+
+
+def _add_run_folder(page: Page, run: Path, replay_options: Sequence[str]) -> None:
+    page.verbatim("run", str(run))
+    page.verbatim("replay", shlex.join(["quorumquake", "replay", str(run), *replay_options]))
+    if data := describe_kept_data(RunFolder(run), str(run)):
+        page.verbatim("data", data)
 
 
 def file_text(file: str, results: Results, outcomes: tuple[int, int, int] | None = None) -> str:

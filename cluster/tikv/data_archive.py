@@ -110,6 +110,11 @@ class _ShortReads(gzip.GzipFile):
             raise tarfile.TarError("a header is too long")
         return super().read(size)
 
+    def require_end(self) -> None:
+        """Read to the end of the file, where gzip compares the checksum."""
+        if len(self.read(_BLOCK)) == _BLOCK:
+            raise tarfile.TarError("it goes on after its last entry")
+
 
 @contextlib.contextmanager
 def _opened(path: Path) -> Iterator[tarfile.TarFile]:
@@ -117,8 +122,7 @@ def _opened(path: Path) -> Iterator[tarfile.TarFile]:
     try:
         with open_regular(path) as file, _ShortReads(fileobj=file) as plain, tarfile.TarFile(fileobj=plain) as archive:
             yield archive
-            if len(plain.read(_BLOCK)) == _BLOCK:  # gzip compares the checksum at the end of the file
-                raise tarfile.TarError("it goes on after its last entry")
+            plain.require_end()
     except (OSError, EOFError, ValueError, RecursionError, zlib.error, tarfile.TarError) as error:
         raise UsageError(f"cannot use {path}: {getattr(error, 'strerror', None) or error}") from None
 

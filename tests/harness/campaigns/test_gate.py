@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import subprocess
 import sys
 import xml.etree.ElementTree as ET
-from concurrent.futures import Executor, Future
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.harness.campaigns.gate import _runs, read_gate, run_gate
+from quorumquake.harness.campaigns.gate import _GateRunner, _runs, read_gate, run_gate
 from quorumquake.harness.config.option_types import SEEDS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run import clusters
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.reports.many_runs import RunOutcome
 from tests.support.forked import quorumquake
 
 SHORT = ("--time-limit", "5", "--nemesis", "none")
@@ -330,3 +333,19 @@ def test_the_plugin(tmp_path):
     assert "warning: PAY-17 (slow-recovery) is accepted, but there was no such anomaly" in done.stdout
     assert '<property name="known" value="tikv#12345 (overdrawn)"' in (tmp_path / "junit.xml").read_text()
     assert "Traceback" not in done.stdout
+
+
+def test_a_gate_keeps_only_the_data_of_its_first_failure(tmp_path, monkeypatch):
+    def run_one(spec):
+        folder = tmp_path / str(spec.seed)
+        if spec.seed > 1 and not spec.no_keep_data:
+            (folder / "data").mkdir(parents=True)
+        return RunOutcome(ExitCode.ANOMALY if spec.seed > 1 else ExitCode.VALID, str(folder), "", "")
+
+    monkeypatch.setattr("quorumquake.harness.campaigns.batch.run_one", run_one)
+    spec = make_spec("bank")
+    with ThreadPoolExecutor(1) as executor:
+        runner = _GateRunner(executor)
+        for seeds in ((1, 2, 3), (4,)):
+            runner.run({str(seed): dataclasses.replace(spec, cluster="docker", seed=seed) for seed in seeds})
+    assert [path.name for path in tmp_path.iterdir()] == ["2"]

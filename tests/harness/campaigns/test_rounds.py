@@ -202,6 +202,8 @@ def with_bug(order):
     content = io.BytesIO()
     with zipfile.ZipFile(content, "w") as archive:
         archive.writestr("scenario.toml", "")
+        archive.writestr("data/kv1.tar.gz", "")
+        archive.writestr("groups", str(len(order.earlier_groups)))
     return RoundResult(ended, f"round{order.number}", content.getvalue())
 
 
@@ -228,6 +230,8 @@ def test_a_search_names_what_a_bug_needs_and_keeps_ten_folders(tmp_path):
     assert len(finding.rounds) > len(finding.folders) == 10
     assert {str(path) for path in tmp_path.iterdir() if path.is_dir()} == set(finding.folders)
     assert finding.scenario in rounds_text(summary)
+    assert [str(path.parent) for path in tmp_path.glob("*/data")] == finding.folders[:1]
+    assert (tmp_path / finding.folders[-1] / "groups").read_text() == "1"
 
 
 def test_a_continued_search_draws_what_an_unbroken_one_does(tmp_path):

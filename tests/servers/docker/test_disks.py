@@ -10,15 +10,18 @@ import time
 from pathlib import Path
 from unittest import mock
 
+import httpx
 import pytest
 
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import ROOT
 from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.check.stored_run import read_description
 from quorumquake.harness.config.given_options import docker_options
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.kept_data import read_kept_data
 from quorumquake.nemesis.registry import select
 from tests.support.docker.shell import SMALL, SMALLEST, cleaning
 from tests.support.needs import need_disks
@@ -189,3 +192,16 @@ def test_a_store_that_does_not_sync_loses_acknowledged_writes_in_a_power_loss(sh
     fault = 'at = "3s", for = "1s", kind = "power-loss", on = "stores"'
     until_anomaly(shell, *scenario(shell, "set", 12, fault), "--kv-config", "kv.toml", *TWO_NODES)
     assert any("lost" in name for verdict in shell.results()["verdicts"] for name in verdict.get("counts", ()))
+
+    # The data on the disks was kept, and a cluster starts from it.
+    assert shell.clusters() == []
+    described = read_description(shell.newest())
+    assert "standin.sync-writes = false" in described["settings"]["tikv"]
+    assert described["machine"]["kernel"]
+    assert "cluster restore" in shell.newest().report.read_text()
+    command = read_kept_data(shell.newest()).restore_command("runs/latest")
+    restored = shell.run(*command.split()[1:])
+    assert restored.returncode == ExitCode.VALID, restored.stderr
+    assert "warning" not in restored.stderr
+    answer = httpx.get(f"http://{described['nodes']['pd1']}/pd/api/v1/cluster", trust_env=False, timeout=60)
+    assert answer.json()["id"] == described["cluster_id"]
