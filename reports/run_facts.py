@@ -29,7 +29,7 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
     about = _table(spec.get("description"))
     versions = _table(spec.get("versions"))
     simulated = about.get("kind") == "simulated"
-    stores = _store_versions(about.get("stores"))
+    stores = store_versions(about.get("stores"))
     servers = {"TiKV": listed(sorted(set(filter(None, stores)))), "PD": about.get("pd_version")}
     programs = {**({} if simulated else servers), "quorumquake": versions.get("quorumquake")}
     facts = {
@@ -88,7 +88,7 @@ def _library(about: Mapping[str, Any], spec: Mapping[str, Any]) -> str:
     return f"{name} ({reason})" if reason else str(name)
 
 
-def _store_versions(stores: Any) -> list[str]:
+def store_versions(stores: Any) -> list[str]:
     """Return the version of each store. Clusters in Docker and others describe their stores in different ways."""
     if isinstance(stores, Mapping):
         return [str(version) for version in stores.values()]

@@ -26,7 +26,8 @@ from quorumquake.harness.cli.history_commands import (
     is_bare_history,
 )
 from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output
-from quorumquake.harness.config.command_options import HistoryOptions
+from quorumquake.harness.config.command_options import ONLY_FOR_REAL_RUNS, HistoryOptions
+from quorumquake.harness.campaigns.real_shrink.command import shrink_real_run
 from quorumquake.harness.config.given_options import read_file, with_typed
 from quorumquake.harness.config.options import CERTIFICATES, CLIENT, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
@@ -323,6 +324,12 @@ def known(target: str) -> ExitCode:
 def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> ExitCode:
     """Shrink a run with an anomaly, then carry out and report what is left of it."""
     spec = read_scenario(target, typed).spec if target.suffix == ".toml" else read_spec(RunFolder.open(target))
+    if not spec.simulated:
+        if target.suffix == ".toml":
+            raise UsageError(f"{target} is for a real cluster: run it until it fails, and shrink the run's folder")
+        return shrink_real_run(RunFolder.open(target), spec, typed, save_scenario)
+    if idle := [name for name in ONLY_FOR_REAL_RUNS if name in typed]:
+        raise UsageError(f"--{idle[0]} is for a run on a real TiKV, and this one is simulated")
     if spec.epoch_size or (target.suffix != ".toml" and RunFolder.open(target).is_long):
         raise UsageError(
             "a run with epochs cannot shrink; look for its anomaly in short runs with `quorumquake explore`"

@@ -15,6 +15,7 @@ from quorumquake.harness.cli import show_version
 from quorumquake.harness.cli.click_options import path_option, takes
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand, RunCommand
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
+from quorumquake.harness.config.command_options import ONLY_FOR_REAL_RUNS
 from quorumquake.harness.config.command_options import (
     CHECK,
     EXPLORE,
@@ -350,15 +351,15 @@ def known(**options: Any) -> ExitCode:
     return _load("cli.commands").known(**options)
 
 
-@cli.command()
+@cli.command(cls=GroupedCommand)
 @click.argument("target", metavar="RUN_OR_SCENARIO", type=click.Path(path_type=Path))
-@takes({"out": RUN["out"].with_default("that of the run, or runs/ for a scenario")}, _TRACES_OF_RUN, OUTPUT)
+@takes({"out": RUN["out"].with_default("that of the run, or runs/ for a scenario")}, _TRACES_OF_RUN, OUTPUT, ONLY_FOR_REAL_RUNS)
 @path_option("--save-scenario", "Save the shortest run as a scenario.")
 def shrink(**given: Any) -> ExitCode:
     """Find the shortest run that still has the anomaly.
 
-    Leaves out as many faults, operations and clients as possible, runs what is left, and reports it. It works only on
-    the simulated cluster.
+    A simulated run loses as many faults, operations and clients as possible. A run on a real TiKV is repeated on new
+    clusters in Docker, with fewer kinds of faults and simpler options; the result says how often that scenario failed.
     """
     return _load("cli.commands").shrink(**given)
 

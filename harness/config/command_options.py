@@ -106,6 +106,16 @@ class ExploreOptions(Output):
 
 
 @dataclass(frozen=True, kw_only=True)
+class ShrinkOptions:
+    """How long ``quorumquake shrink`` works on a real run."""
+
+    time_limit_s: float = option("45m", DURATION, "Time for all repeats of a real run.")
+    round_time_s: float | None = option(
+        None, DURATION, "Length of each repeat. [default: by the time that the run needed to fail]"
+    )
+
+
+@dataclass(frozen=True, kw_only=True)
 class FuzzOptions(Output):
     """What ``quorumquake fuzz`` has besides the options of a run."""
 
@@ -136,6 +146,8 @@ FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
     name: RUN[name]
     for name in ("nemesis", "locks", "commit", "read-from", "staleness", "change-feed", "concurrency", "workload-opt")
 }
+SHRINK: Final = options_of(ShrinkOptions)
+ONLY_FOR_REAL_RUNS: Final = SHRINK | CLIENT | {name: each.with_default("as in the run") for name, each in SERVERS.items()}
 FUZZ: Final = options_of(FuzzOptions)
 TEST_DRIVER: Final = options_of(DriverTestOptions)
 CHECK: Final = options_of(CheckOptions)

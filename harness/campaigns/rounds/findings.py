@@ -40,7 +40,7 @@ def symptoms_of(results: Results) -> list[Symptom]:
         proved = {each.name for verdict in results.verdicts if verdict.valid is False for each in verdict.anomalies}
         anomalies = [each for each in leading_first(results) if each.name in proved]
         of_clients = [_anomaly_symptom(each, "") for each in anomalies if each.name not in (CRASH, UNREADABLE)]
-        of_servers = {_crash_signature(each): each for each in reversed(anomalies) if each.name in (CRASH, UNREADABLE)}
+        of_servers = {crash_signature(each): each for each in reversed(anomalies) if each.name in (CRASH, UNREADABLE)}
         if symptoms := of_clients[:1] + [_anomaly_symptom(each, text) for text, each in of_servers.items()]:
             return symptoms
     if results.failure and results.valid is not False:
@@ -61,7 +61,7 @@ def _anomaly_symptom(anomaly: Anomaly, signature: str) -> Symptom:
     return Symptom(anomaly.name, signature, printable(text, _SUMMARY))
 
 
-def _crash_signature(anomaly: Anomaly) -> str:
+def crash_signature(anomaly: Anomaly) -> str:
     """Return the start of a server's last message without its numbers, and the line of the source that panicked."""
     text = general_text(anomaly)
     return " ".join([anomaly.name, text[:_SIGNATURE], *_SOURCE_LINE.findall(text)])

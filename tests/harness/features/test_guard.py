@@ -28,6 +28,7 @@ ALLOWED = {
     "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
     "harness/campaigns/gate.py": ["deep", "upgrade-to"],  # gives them to its runs
     "harness/campaigns/rounds/one_round.py": ["deep"],  # gives it to every round
+    "harness/campaigns/real_shrink/variants.py": ["deep", "deep", "upgrade-to"],  # gives them to the repeats, or not
     "harness/campaigns/compare.py": ["upgrade-to"],  # may differ between the two sides
     "harness/campaigns/guarantees.py": ["if upgrade-to"],  # plans early, to refuse a short time limit
     "cluster/sim/cluster.py": ["deep"],  # the released name of its argument for quick elections

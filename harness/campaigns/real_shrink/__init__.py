@@ -1,0 +1,1 @@
+"""``quorumquake shrink`` for a run on a real TiKV, whose history never repeats."""

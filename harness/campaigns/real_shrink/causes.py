@@ -1,0 +1,85 @@
+"""Estimates which kinds of faults a finding needs, and chooses the kinds for the next run.
+
+A search has time for about a dozen runs, and a run can miss the bug by chance. That rules out ddmin, which trusts each
+result. This is noisy group testing instead: each small set of kinds is a possible cause, and Bayes' rule updates its
+weight after each run. The weights only order the search; no result shows them.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+from collections import Counter
+from collections.abc import Collection, Mapping
+from statistics import fmean
+from typing import Final
+
+Kinds = frozenset[str]
+
+FEW_KINDS: Final = 3  # the goal of the search, and the size of the largest cause
+_FAILS: Final = 0.7  # the assumed chance that a run with all kinds of the cause fails
+_PER_MISSING_KIND: Final = 0.15  # the factor on that chance; another fault may do the work of a missing one
+_COVERED: Final = 0.5  # the share of the weight that a run should test
+_MOST_MISSES: Final = 4  # a cause is given up after this many runs in a row that had it and did not fail
+
+
+class PossibleCauses:
+    """The sets of up to ``FEW_KINDS`` kinds of faults, each with the likelihood of the runs so far.
+
+    Args:
+        suspicion: a positive number for each kind: how close its faults came to the original finding.
+    """
+
+    def __init__(self, suspicion: Mapping[str, float]) -> None:
+        self._suspicions = {kind: [value] for kind, value in suspicion.items()}
+        self._likelihood = {
+            frozenset(kinds): 1.0
+            for size in range(1, FEW_KINDS + 1)
+            for kinds in itertools.combinations(suspicion, size)
+        }
+        self._misses = Counter[Kinds]()
+
+    def record_run(self, kinds: Kinds, *, failed: bool, suspicion: Mapping[str, float]) -> None:
+        """Update the causes after a run with these kinds. ``suspicion`` is about the finding of that run, if any."""
+        for kind in kinds.intersection(suspicion):
+            self._suspicions[kind].append(suspicion[kind])
+        for cause in self._likelihood:
+            chance = _FAILS * _PER_MISSING_KIND ** len(cause - kinds)
+            self._likelihood[cause] *= chance if failed else 1 - chance
+            if cause <= kinds:
+                self._misses[cause] = 0 if failed else self._misses[cause] + 1
+
+    def most_suspected(self, kinds: Kinds) -> list[str]:
+        """Sort kinds by how close their faults came to the findings, the closest first."""
+        return sorted(kinds, key=lambda kind: (-fmean(self._suspicions[kind]), kind))
+
+    def next_kinds(self, failing: Kinds, too_rare: Collection[Kinds]) -> Kinds | None:
+        """Return the part of ``failing`` that holds its likeliest causes; None if all of them were given up.
+
+        Runs with one of the sets in ``too_rare`` seldom fail, so no cause lies within such a set.
+        """
+        weights = self._weights(failing, too_rare)
+        wanted = _COVERED * sum(weights.values())
+        most = max(FEW_KINDS, len(failing) // 2)
+        chosen: Kinds = frozenset()
+        for cause in sorted(weights, key=lambda cause: -weights[cause]):
+            if cause <= chosen or len(chosen | cause) > most:
+                continue
+            chosen |= cause
+            covered = sum(weight for each, weight in weights.items() if each <= chosen)
+            if len(chosen) >= FEW_KINDS and covered >= wanted:
+                break
+        return chosen or None
+
+    def _weights(self, failing: Kinds, too_rare: Collection[Kinds]) -> dict[Kinds, float]:
+        """Return the weight of each cause within ``failing`` that is still worth a run."""
+        suspicion = {kind: fmean(values) for kind, values in self._suspicions.items()}
+        total = sum(suspicion.values())
+        weights = {}
+        for cause, likelihood in self._likelihood.items():
+            is_given_up = self._misses[cause] >= _MOST_MISSES or any(cause <= kinds for kinds in too_rare)
+            if cause <= failing and not is_given_up:
+                # The factorial makes causes of one, two and three kinds about equally likely.
+                prior = math.factorial(len(cause)) * math.prod(suspicion[kind] / total for kind in sorted(cause))
+                weights[cause] = prior * likelihood
+        return weights

@@ -1,0 +1,94 @@
+"""The result of ``shrink`` for a real run, and its text. It gives counts of runs, and never calls a fault needless."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count, printable
+
+SHRUNK: Final = "shrunk.json"
+FRESH_RUNS: Final = 5  # measure a scenario after the search has selected it
+ENOUGH_FAILURES: Final = 3  # among those confirm it
+
+
+class TriedVariant(msgspec.Struct, frozen=True):
+    """A smaller form of a run, and how often it had the finding.
+
+    Attributes:
+        kinds: the kinds of faults that it keeps.
+        changes: the options that it changes; False or an empty text leaves an option out.
+        trials: the number of runs that served to select it, of which ``failed_trials`` had the finding.
+        fresh: the number of runs after that, of which ``failed_fresh`` had the finding.
+        folders: the folders of all its runs that had the finding.
+    """
+
+    kinds: list[str]
+    changes: dict[str, Any]
+    trials: int
+    failed_trials: int
+    fresh: int
+    failed_fresh: int
+    folders: list[str]
+
+
+class ShrinkResult(msgspec.Struct, frozen=True):
+    """The content of ``shrunk.json``.
+
+    Attributes:
+        finding: the sort of finding that counted as a failure.
+        other_findings: a run folder for each other sort that occurred.
+        scenario: the scenario of ``best``, as TOML.
+        repeat: the command that runs it.
+    """
+
+    finding: str
+    best: TriedVariant
+    tried: list[TriedVariant]
+    other_findings: dict[str, str]
+    scenario: str
+    repeat: str
+    exit_code: ExitCode
+    schema_version: int = 1
+
+
+def variant_words(kinds: Sequence[str], changes: Mapping[str, Any]) -> str:
+    """Describe a variant: ``kill, split; --commit async; no --deep``."""
+    options = [f"--{name} {value}" if value else f"no --{name}" for name, value in sorted(changes.items())]
+    return "; ".join([", ".join(kinds) or "no faults", *options])
+
+
+def failure_rate_words(variant: TriedVariant) -> str:
+    """Return a sentence on how often a variant failed after it was selected."""
+    subject = f"A scenario with {count(len(variant.kinds), 'kind')} of faults"
+    if not variant.fresh:
+        return f"{subject} failed during the search, but had no fresh run to measure how often it does."
+    return f"{subject} failed in {variant.failed_fresh} of {count(variant.fresh, 'fresh run')}."
+
+
+def shrink_text(result: ShrinkResult) -> str:
+    """Return the result for the terminal."""
+    best = result.best
+    if best.folders:
+        lines = [failure_rate_words(best), f"  {variant_words(best.kinds, best.changes)}"]
+        if best.failed_fresh < ENOUGH_FAILURES:
+            lines.append(f"It is not confirmed: that takes {ENOUGH_FAILURES} failures in {FRESH_RUNS} fresh runs.")
+        lines.append("What it leaves out may still make the bug more likely, and it may not need all that it keeps.")
+    else:
+        runs = count(sum(each.trials + each.fresh for each in result.tried), "run")
+        lines = [f"The finding did not come back in {runs}. It may be rare: raise --time-limit and --round-time."]
+    if result.tried:
+        lines += ["", f"Runs with {printable(result.finding)}:", f"  {'search':<8} {'fresh':<8} scenario"]
+    for each in result.tried:
+        trials = f"{each.failed_trials} of {each.trials}" if each.trials else "-"
+        fresh = f"{each.failed_fresh} of {each.fresh}" if each.fresh else "-"
+        lines.append(f"  {trials:<8} {fresh:<8} {variant_words(each.kinds, each.changes)}")
+    lines.append("")
+    lines += [f"also found: {printable(sort)}, in {folder}" for sort, folder in result.other_findings.items()]
+    lines.append(f"repeat:     {result.repeat}")
+    if best.folders:
+        lines.append(f"hand over:  quorumquake bug-report {best.folders[-1]}")
+    return "\n".join(lines)
