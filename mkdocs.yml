@@ -55,6 +55,7 @@ nav:
       - how-to/install.md
       - how-to/invalid-run.md
       - how-to/kept-data.md
+      - how-to/report-a-bug.md
       - how-to/write-a-workload.md
       - how-to/client-rust.md
       - how-to/write-a-driver.md

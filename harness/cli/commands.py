@@ -13,6 +13,7 @@ from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.batch import announce_notes, run_many
+from quorumquake.harness.campaigns.real_shrink.command import shrink_real_run
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.memory_estimate import forecast
@@ -27,7 +28,6 @@ from quorumquake.harness.cli.history_commands import (
 )
 from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output
 from quorumquake.harness.config.command_options import ONLY_FOR_REAL_RUNS, HistoryOptions
-from quorumquake.harness.campaigns.real_shrink.command import shrink_real_run
 from quorumquake.harness.config.given_options import read_file, with_typed
 from quorumquake.harness.config.options import CERTIFICATES, CLIENT, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code

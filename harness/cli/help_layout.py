@@ -14,7 +14,7 @@ from quorumquake.harness.config.option_table import DOCKER, K8S, PD, REAL, RUNNI
 COMMANDS_BY_TASK: Final = {
     "Test TiKV": ("run", "explore", "past-bugs", "fuzz", "guarantees"),
     "Judge a release": ("gate", "compare", "known"),
-    "Examine a run": ("report", "check", "replay", "shrink"),
+    "Examine a run": ("report", "check", "replay", "shrink", "bug-report"),
     "Prepare": ("doctor", "list", "new", "cluster", "hosts", "test-driver"),
     "Search the simulation": ("selftest", "soak"),
     "Other systems": ("isolation", "convert"),

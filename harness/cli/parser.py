@@ -15,7 +15,6 @@ from quorumquake.harness.cli import show_version
 from quorumquake.harness.cli.click_options import path_option, takes
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand, RunCommand
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
-from quorumquake.harness.config.command_options import ONLY_FOR_REAL_RUNS
 from quorumquake.harness.config.command_options import (
     CHECK,
     EXPLORE,
@@ -24,6 +23,7 @@ from quorumquake.harness.config.command_options import (
     HISTORY,
     ISOLATION,
     OF_TABLES,
+    ONLY_FOR_REAL_RUNS,
     ONLY_IN_ROUNDS,
     TEST_DRIVER,
 )
@@ -353,7 +353,12 @@ def known(**options: Any) -> ExitCode:
 
 @cli.command(cls=GroupedCommand)
 @click.argument("target", metavar="RUN_OR_SCENARIO", type=click.Path(path_type=Path))
-@takes({"out": RUN["out"].with_default("that of the run, or runs/ for a scenario")}, _TRACES_OF_RUN, OUTPUT, ONLY_FOR_REAL_RUNS)
+@takes(
+    {"out": RUN["out"].with_default("that of the run, or runs/ for a scenario")},
+    _TRACES_OF_RUN,
+    OUTPUT,
+    ONLY_FOR_REAL_RUNS,
+)
 @path_option("--save-scenario", "Save the shortest run as a scenario.")
 def shrink(**given: Any) -> ExitCode:
     """Find the shortest run that still has the anomaly.
@@ -362,6 +367,18 @@ def shrink(**given: Any) -> ExitCode:
     clusters in Docker, with fewer kinds of faults and simpler options; the result says how often that scenario failed.
     """
     return _load("cli.commands").shrink(**given)
+
+
+@cli.command("bug-report")
+@click.argument("target", metavar="RUN")
+@path_option("--out", "Folder for the two files. [default: the run's]", metavar="DIR")
+@click.option("--with-cluster-details", is_flag=True, help="Include your own cluster's logs and bounds of regions.")
+def bug_report(**given: Any) -> ExitCode:
+    """Write an issue for TiKV about a run's finding.
+
+    Writes a text in Markdown and an archive, both without private keys and passwords. It sends nothing.
+    """
+    return _load("cli.bug_report").write_bug_report(**given)
 
 
 @cli.command()

@@ -147,7 +147,9 @@ FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
     for name in ("nemesis", "locks", "commit", "read-from", "staleness", "change-feed", "concurrency", "workload-opt")
 }
 SHRINK: Final = options_of(ShrinkOptions)
-ONLY_FOR_REAL_RUNS: Final = SHRINK | CLIENT | {name: each.with_default("as in the run") for name, each in SERVERS.items()}
+ONLY_FOR_REAL_RUNS: Final = (
+    SHRINK | CLIENT | {name: each.with_default("as in the run") for name, each in SERVERS.items()}
+)
 FUZZ: Final = options_of(FuzzOptions)
 TEST_DRIVER: Final = options_of(DriverTestOptions)
 CHECK: Final = options_of(CheckOptions)

@@ -19,7 +19,7 @@ Kinds = frozenset[str]
 FEW_KINDS: Final = 3  # the goal of the search, and the size of the largest cause
 _FAILS: Final = 0.7  # the assumed chance that a run with all kinds of the cause fails
 _PER_MISSING_KIND: Final = 0.15  # the factor on that chance; another fault may do the work of a missing one
-_COVERED: Final = 0.5  # the share of the weight that a run should test
+_COVERED: Final = 0.4  # the share of the weight that a run should test; below half, because a miss says little
 _MOST_MISSES: Final = 4  # a cause is given up after this many runs in a row that had it and did not fail
 
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.harness.campaigns.real_shrink.finding import findings_by_sort, suspicion_of
+from quorumquake.harness.campaigns.real_shrink.finding import findings_by_sort, sort_of, suspicion_of
 from quorumquake.harness.campaigns.real_shrink.search import OVERHEAD_S, Repeat, Variant, VariantSearch
 from quorumquake.harness.campaigns.real_shrink.variants import (
     VariantScenarios,
@@ -37,10 +37,12 @@ from quorumquake.harness.run.stored import check_of
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.real_shrink import SHRUNK, ShrinkResult, TriedVariant, shrink_text, variant_words
+from quorumquake.reports.story.build import build_story
 
 _USUAL_LENGTH_S: Final = 150  # the original run may have been lucky to fail early
 _LENGTH_MARGIN: Final = 1.5  # times the time that the original run needed to fail
 _FEWEST_RUNS: Final = 15  # no run tests for longer than this part of the time limit
+_PLANNED_SHARE: Final = 0.98  # of the time limit, because the last run may be slower than the others
 _SHORTEST_S: Final = 10
 _MOST_ERRORS: Final = 3  # runs in a row that the environment ends
 
@@ -53,7 +55,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         EnvironmentFailure: there is no Docker engine, or no place to write.
     """
     asked = ShrinkOptions(**fields_of(SHRINK, typed))
-    deadline = time.monotonic() + asked.time_limit_s
+    deadline = time.monotonic() + _PLANNED_SHARE * asked.time_limit_s
     results = read_results(source)
     sort, anomaly = _finding_to_shrink(source, spec, results)
     length_s = _run_length_s(spec, anomaly, asked)
@@ -113,15 +115,17 @@ def _run_length_s(spec: RunSpec, anomaly: Anomaly, asked: ShrinkOptions) -> floa
     else:
         wanted_s = max(_LENGTH_MARGIN * (anomaly.end_ns or 0) / SECOND, min(spec.time_limit_s, _USUAL_LENGTH_S))
         length_s = max(round(min(wanted_s, asked.time_limit_s / _FEWEST_RUNS)), _SHORTEST_S)
-    if asked.time_limit_s <= length_s + OVERHEAD_S:
+    if _PLANNED_SHARE * asked.time_limit_s <= length_s + OVERHEAD_S:
         raise UsageError(f"--time-limit is too short: one run alone needs about {length_s + OVERHEAD_S:g} s")
     return length_s
 
 
 def _suspicion_in(folder: RunFolder, results: Results, history: History, anomaly: Anomaly) -> dict[str, float]:
     """Return how suspect each kind of fault in a run is."""
-    touching = ()
-    return suspicion_of(anomaly, faults_of(history), touching)
+    story = build_story(folder, results, history)
+    if story is None or sort_of(results.anomalies()[story.anomaly]) != sort_of(anomaly):
+        return suspicion_of(anomaly, faults_of(history), ())
+    return suspicion_of(results.anomalies()[story.anomaly], faults_of(history), {each.kind for each in story.touching})
 
 
 def _search_to_end(search: VariantSearch) -> ExitCode:
@@ -198,7 +202,7 @@ class _Repeats:
         """Run a scenario from its file, so that the search measures exactly what the user gets."""
         file = out.with_suffix(".toml")
         write_scenario(file, scenario)
-        return run(plan_run(read_scenario(file, {**self._client, "out": str(out)}).spec))
+        return run(plan_run(read_scenario(file, {**self._client, "out": str(out), "no-keep-data": True}).spec))
 
     def _outcome_of(self, finished: Finished) -> Repeat:
         results = finished.results

@@ -25,8 +25,8 @@ from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.clock_faults import StaleLease
 from quorumquake.nemesis.registry import Selection, is_own, names_of, select, why_unavailable
 from quorumquake.nemesis.schedule import Schedule, thinned
-from quorumquake.workloads.parts.registry import make_workload
 from quorumquake.reports.run_facts import store_versions
+from quorumquake.workloads.parts.registry import make_workload
 
 # Only these options of a run reach its repeats. None of them can name a user's cluster, its hosts or its certificates.
 _INHERITED: Final = (

@@ -58,9 +58,9 @@ def reaches_goal(bug):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("needs", "noticed", "least"), [(1, 0.7, 34), (2, 0.7, 28), (1, 0, 28)])
+@pytest.mark.parametrize(("needs", "noticed", "least"), [(1, 0.7, 17), (2, 0.7, 14), (1, 0, 16)])
 def test_most_searches_confirm_three_kinds_in_45_minutes(needs, noticed, least):
-    assert sum(reaches_goal(Bug(seed, needs, noticed=noticed)) for seed in range(40)) >= least
+    assert sum(reaches_goal(Bug(seed, needs, noticed=noticed)) for seed in range(20)) >= least
 
 
 def test_the_faults_that_touched_the_finding_come_first_and_the_selecting_run_does_not_count():

@@ -1,0 +1,184 @@
+"""Copies the files of a run that may become public. A file that this module does not name stays behind."""
+
+from __future__ import annotations
+
+import gzip
+import re
+import shlex
+import shutil
+import zlib
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Any, BinaryIO, Final
+
+import msgspec
+
+from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, RUN, RUNNING_CODE, TRACES, RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.op import NEMESIS
+from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
+from quorumquake.harness.history.run_folder import REQUESTS, SCENARIO, RunFolder, open_regular, read_regular
+from quorumquake.reports.bug_report.redaction import lines_without_secrets, without_cluster_details, without_secrets
+from quorumquake.reports.real_shrink import SHRUNK
+
+SHRUNK_SCENARIO: Final = "shrunk.toml"
+
+# These options say how to get into the user's systems, so placeholders replace their values.
+_OF_ACCESS: Final = {name: RUN[name].type.metavar for name in (*CERTIFICATES, *HOSTS, *KUBERNETES, *RUNNING_CODE)}
+_ACCESS_IN_SCENARIO: Final = re.compile(rf"^({'|'.join([*_OF_ACCESS, *TRACES])}) *=.*", re.MULTILINE)
+# What the description of a user's cluster keeps, and that of each of its stores.
+_PUBLIC_FACTS: Final = ("kind", "client", "pd", "pd_version", "git_hashes", "nodes", "advertised", "stores")
+_PUBLIC_OF_STORE: Final = ("id", "address", "version")
+_LONGEST_LINE: Final = 16 << 20  # bytes
+_DAMAGE: Final = (EOFError, zlib.error, ValueError, TypeError, LookupError, RecursionError, UsageError)
+
+Cleaner = Callable[[Path, BinaryIO], object]  # writes the public form of a file
+
+
+class CleanCopy:
+    """A copy of the run ``source`` in the empty folder ``path``, without secrets.
+
+    With ``hides_cluster``, it also lacks the logs, the settings and the bounds of regions.
+
+    Attributes:
+        folder: the copy.
+        names: the paths of its files within it, the most important first.
+        left_out: why each other file or group of files is missing.
+    """
+
+    def __init__(self, source: RunFolder, path: Path, *, hides_cluster: bool) -> None:
+        self.folder = RunFolder(path)
+        self.hides_cluster = hides_cluster
+        self.names: list[str] = []
+        self.left_out: dict[str, str] = {}
+        self._source = source
+
+    def fill(self, epochs: Sequence[int]) -> None:
+        """Copy the files. Of a long run, copy only these epochs."""
+        source = self._source
+        self._copy(self._clean_spec, source.spec)
+        self._copy(self._clean_json, source.results, source.records, source.exits, source.origin)
+        self._copy(_clean_scenario, source.scenario)
+        self._copy(_clean_shrunk, source.path / SHRUNK)
+        self._copy(self._clean_json_lines, source.history, source.epochs / COMMON, source.leaders)
+        for epoch in (EpochFolder(source, number) for number in epochs):
+            self._copy(self._clean_json_lines, epoch.history, epoch.compressed)
+            self._copy(self._clean_json, epoch.results)
+            self._copy(_copy_trace, epoch.path / REQUESTS)
+        self._copy(_copy_trace, source.requests)
+        if not self.hides_cluster:
+            self._copy(self._clean_json, source.reach)
+            self._copy(self._clean_json_lines, source.feed)
+            self._copy(_clean_log, *sorted(source.logs.glob("*.log")), source.clients)
+        if source.is_long:
+            self.left_out["other epochs"] = "only the first ones with an anomaly are included"
+        if source.data.is_dir():
+            self.left_out["data/"] = "the stores' files stay with the reporter"
+
+    def add(self, name: str, text: str) -> None:
+        """Add a small file that the run folder does not have."""
+        (self.folder.path / name).write_text(without_secrets(text), encoding="utf-8")
+        self.names.insert(0, name)
+
+    def _copy(self, clean: Cleaner, *paths: Path) -> None:
+        for path in paths:
+            inside = path.relative_to(self._source.path)
+            name = inside.as_posix().removesuffix(".gz")
+            links = [each for each in (inside, *inside.parents[:-1]) if (self._source.path / each).is_symlink()]
+            if links:
+                self.left_out[links[-1].as_posix()] = "it is a symbolic link"
+            elif path.exists() and name not in self.names:
+                self._copy_one(clean, path, name)
+
+    def _copy_one(self, clean: Cleaner, path: Path, name: str) -> None:
+        target = self.folder.path / name
+        try:
+            target.parent.mkdir(parents=True, exist_ok=True)
+            with target.open("wb") as out:
+                clean(path, out)
+        except (OSError, msgspec.MsgspecError, *_DAMAGE) as error:
+            target.unlink(missing_ok=True)
+            self.left_out[name] = getattr(error, "strerror", None) or "it is damaged"
+        else:
+            self.names.append(name)
+
+    def _public(self, value: Any) -> Any:
+        return without_secrets(without_cluster_details(value) if self.hides_cluster else value)
+
+    def _clean_json(self, path: Path, out: BinaryIO) -> None:
+        _write_indented(self._public(msgspec.json.decode(read_regular(path))), out)
+
+    def _clean_json_lines(self, path: Path, out: BinaryIO) -> None:
+        for line in _bounded_lines(path):
+            if not line.endswith(b"\n"):  # the run was killed in the middle of it
+                break
+            entry = msgspec.json.decode(line, type=dict[str, Any])
+            # The workload has made up the values of its operations, and the proof needs them as they are.
+            values = {"value": entry["value"]} if "value" in entry and entry.get("process") != NEMESIS else {}
+            out.write(msgspec.json.encode(self._public(entry | dict.fromkeys(values)) | values) + b"\n")
+
+    def _clean_spec(self, path: Path, out: BinaryIO) -> None:
+        content = msgspec.json.decode(read_regular(path), type=dict[str, Any])
+        placeholders = {RUN[name].field: word for name, word in _OF_ACCESS.items() if content.get(RUN[name].field)}
+        content |= placeholders | {"trace_url": "", "known": "", "out": RUN["out"].default, "workload_folder": ""}
+        spec = RunSpec.of(content)
+        of_scenario = shlex.join(["quorumquake", "run", "--scenario", SCENARIO, *spec.replay_options()])
+        content["command"] = spec.command_line() if spec.faults is None else of_scenario
+        if self.hides_cluster:
+            content["description"] = _public_description(content.get("description") or {})
+        _write_indented(self._public(content), out)
+
+
+def _public_description(description: dict[str, Any]) -> dict[str, Any]:
+    kept = {name: description[name] for name in _PUBLIC_FACTS if name in description}
+    if isinstance(stores := kept.get("stores"), list):
+        kept["stores"] = [{name: store[name] for name in _PUBLIC_OF_STORE if name in store} for store in stores]
+    return kept
+
+
+def _write_indented(content: Any, out: BinaryIO) -> None:
+    out.write(msgspec.json.format(msgspec.json.encode(content)))
+
+
+def _bounded_lines(path: Path) -> Iterator[bytes]:
+    """Yield the lines of a file, which may be compressed. Raises ValueError at a line that is too long."""
+    with open_regular(path) as file:
+        content = gzip.GzipFile(fileobj=file) if path.suffix == ".gz" else file
+        while line := content.readline(_LONGEST_LINE):
+            if len(line) == _LONGEST_LINE:
+                raise ValueError(path)
+            yield line
+
+
+def _clean_log(path: Path, out: BinaryIO) -> None:
+    lines = (line.decode(errors="replace").removesuffix("\n") for line in _bounded_lines(path))
+    out.writelines(f"{line}\n".encode() for line in lines_without_secrets(lines))
+
+
+def _public_scenario(text: str) -> str:
+    """Return a scenario with placeholders for the options of access, and without its link to traces."""
+
+    def replace(line: re.Match[str]) -> str:
+        return f'{line[1]} = "{_OF_ACCESS[line[1]]}"' if line[1] in _OF_ACCESS else ""
+
+    return without_secrets(_ACCESS_IN_SCENARIO.sub(replace, text))
+
+
+def _clean_scenario(path: Path, out: BinaryIO) -> None:
+    out.write(_public_scenario(b"".join(_bounded_lines(path)).decode()).encode())
+
+
+def _clean_shrunk(path: Path, out: BinaryIO) -> None:
+    """Write the result of ``shrink`` without the user's paths and commands, and without the messages of crashes."""
+    content = msgspec.json.decode(read_regular(path))
+    for variant in (content["best"], *content["tried"]):
+        variant["folders"] = []
+    content |= {"finding": "", "other_findings": {}, "scenario": _public_scenario(content["scenario"])}
+    content["repeat"] = f"quorumquake run --scenario {SHRUNK_SCENARIO}"
+    _write_indented(content, out)
+
+
+def _copy_trace(path: Path, out: BinaryIO) -> None:
+    """Copy a trace of requests as it is: it has only the run's own keys, and no values."""
+    with open_regular(path) as file:
+        shutil.copyfileobj(file, out)

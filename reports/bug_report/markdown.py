@@ -1,0 +1,158 @@
+"""Writes the text of a bug report, with the sections of TiKV's issue template.
+
+All text from a run stands in fenced blocks. Only there does GitHub make no mention of ``@name`` and no link of ``#1``,
+which it does even after a backslash. Each block has a limit, and the limits add up to less than ``ISSUE_BYTES``.
+"""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from quorumquake.harness.core.text import count, instant, printable
+from quorumquake.reports.bug_report.archive import ARCHIVE, PackedRun
+from quorumquake.reports.real_shrink import ShrinkResult, failure_rate_words, variant_words
+from quorumquake.reports.story.model import Step, Story, VersionTable
+
+ISSUE_BYTES: Final = 65_536  # GitHub counts characters, of which there are no more
+_SMALL: Final = 2_000  # bytes of a block
+_MEDIUM: Final = 4_500
+_LARGE: Final = 9_000
+_LINE: Final = 1_200  # characters
+_WIDTH: Final = 110  # of sentences, because GitHub does not wrap a block
+_FENCE: Final = "````"
+_LIKE_FENCE: Final = re.compile("```(?=`)")
+_HIDDEN: Final = "The cluster is the reporter's own, so its logs, settings and bounds of regions are left out."
+
+
+class IssueFacts(NamedTuple):
+    """What a bug report says besides the story. Each list has lines of plain text.
+
+    Attributes:
+        machine: the operating system and the CPU.
+        settings: those of the servers that differ from the defaults.
+        verdict: the headline, and the anomalies.
+        hides_cluster: whether the details of a user's cluster were removed.
+    """
+
+    versions: list[str]
+    machine: list[str]
+    command: str
+    settings: list[str]
+    shrunk: ShrinkResult | None
+    expected: list[str]
+    verdict: list[str]
+    hides_cluster: bool
+
+
+def issue_text(facts: IssueFacts, story: Story | None, packed: PackedRun, left_out: Mapping[str, str]) -> str:
+    """Return the body of an issue. ``left_out`` says why the archive lacks some files of the run."""
+    absent = {**left_out, **dict.fromkeys(packed.too_large, "GitHub's limit leaves no room for it")}
+    parts = [
+        "## Bug Report",
+        "### What version of TiKV are you using?",
+        _fenced(facts.versions),
+        "### What operating system and CPU are you using?",
+        _fenced(facts.machine),
+        "### Steps to reproduce",
+        *_reproduction(facts),
+        "### What did you expect?",
+        _fenced(_wrapped(facts.expected)),
+        "### What did happened?",  # as the template has it
+        _fenced(_wrapped(facts.verdict)),
+        *(_story_parts(story) if story else ()),
+        "### Attachment",
+        f"`{ARCHIVE}` has these files in the folder `run`:",
+        _fenced(_aligned([name, count(size, "byte")] for name, size in sorted(packed.sizes.items())), _MEDIUM),
+        _titled("Not in the archive", [f"{name}: {why}" for name, why in absent.items()]),
+        _HIDDEN if facts.hides_cluster else "",
+    ]
+    return "\n\n".join(filter(None, parts)) + "\n"
+
+
+def _reproduction(facts: IssueFacts) -> list[str]:
+    parts = [
+        "The harness quorumquake found this. Its command repeats the faults, but not the timing, so a run may pass.",
+        _fenced([facts.command]),
+    ]
+    if shrunk := facts.shrunk:
+        kept = variant_words(shrunk.best.kinds, shrunk.best.changes)
+        parts += [f"{failure_rate_words(shrunk.best)} It is in the archive.", _fenced([f"# {kept}", shrunk.repeat])]
+    return [*parts, _folded("Settings that replace the defaults", facts.settings, _MEDIUM)]
+
+
+def _story_parts(story: Story) -> list[str]:
+    transactions = [
+        [each.label, str(each.start_ts or "-"), str(each.commit_ts or "-"), each.outcome, each.title, each.role]
+        for each in story.transactions
+    ]
+    crash = [f"{story.crash.node}: {story.crash.panic}", *story.crash.backtrace] if story.crash else []
+    logs = [f"{instant(line.time)} {line.node} {line.text}" for line in story.logs]
+    return [
+        _titled("Observed", _wrapped([story.title, story.sentence, *story.observed]), _MEDIUM),
+        _titled("Inferred, not proved", _wrapped(story.inferred)),
+        _titled("Transactions", _aligned(transactions, ["", "start_ts", "commit_ts", "outcome", "", ""])),
+        _titled("Panic", crash, _MEDIUM),
+        _titled("MVCC records", [line for table in story.versions for line in _version_lines(table)], _LARGE),
+        _titled("Faults that touched these operations or regions", _wrapped(each.sentence for each in story.touching)),
+        _folded("Requests and events", _request_lines(story.steps), _LARGE),
+        _folded("Lines of the servers' logs", logs, _MEDIUM),
+        _titled("Missing evidence", _wrapped(story.missing)),
+    ]
+
+
+def _request_lines(steps: Sequence[Step]) -> list[str]:
+    """Return a line for each step, or only for the central ones if a block has no room for all."""
+
+    def line_of(step: Step) -> str:
+        return " | ".join(filter(None, [instant(step.time), step.who, step.what, step.where, step.answer, step.fault]))
+
+    lines = [line_of(step) for step in steps]
+    if len("\n".join(lines).encode()) < _LARGE:
+        return lines
+    return ["(only the central steps; report.html has more)", *(line_of(step) for step in steps if step.is_central)]
+
+
+def _version_lines(table: VersionTable) -> list[str]:
+    rows = []
+    for row in table.rows:
+        stores = " ".join(row.stores) + (f", but not {' '.join(row.differs)}" if row.differs else "")
+        rows.append([row.kind, str(row.start_ts), str(row.commit_ts or "-"), row.writer, stores, row.mark])
+    return [table.key, *_aligned(rows, ["record", "start_ts", "commit_ts", "by", "on", ""]), *_wrapped(table.notes)]
+
+
+def _aligned(rows: Iterable[Sequence[str]], heading: Sequence[str] = ()) -> list[str]:
+    """Return the lines of a table; none if it has no rows."""
+    table = list(rows)
+    if table and heading:
+        table.insert(0, heading)
+    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in table]
+
+
+def _wrapped(sentences: Iterable[str]) -> list[str]:
+    wrapper = textwrap.TextWrapper(_WIDTH, subsequent_indent="  ", break_on_hyphens=False)
+    return [line for sentence in sentences for line in wrapper.wrap(sentence[:_LARGE])]
+
+
+def _titled(title: str, lines: Sequence[str], room: int = _SMALL) -> str:
+    return f"**{title}**\n\n{_fenced(lines, room)}" if lines else ""
+
+
+def _folded(title: str, lines: Sequence[str], room: int) -> str:
+    return f"<details><summary>{title}</summary>\n\n{_fenced(lines, room)}\n\n</details>" if lines else ""
+
+
+def _fenced(lines: Sequence[str], room: int = _SMALL) -> str:
+    """Return a block with the first lines that fit into ``room`` bytes. No line can end the block."""
+    shown = []
+    for line in lines:
+        text = _LIKE_FENCE.sub("``` ", printable(line, _LINE))
+        room -= len(text.encode()) + 1
+        if room < 0:
+            shown.append(f"({count(len(lines) - len(shown), 'more line')}; see the archive)")
+            break
+        shown.append(text)
+    return "\n".join([f"{_FENCE}text", *shown, _FENCE])
