@@ -37,6 +37,7 @@ class HeldCluster:
 
     Attributes:
         failure: why the cluster could not be removed.
+        is_interrupted: whether a signal came outside the recording.
     """
 
     def __init__(self, plan: Plan, folder: RunFolder, watcher: Watcher) -> None:
@@ -47,7 +48,7 @@ class HeldCluster:
         self._stack = contextlib.ExitStack()
         self._usual_handlers: dict[int, Any] = {}
         self._may_raise = True
-        self._is_interrupted = False
+        self.is_interrupted = False
         self.failure: Exception | None = None
 
     def __enter__(self) -> Self:
@@ -70,7 +71,7 @@ class HeldCluster:
     def _on_signal(self, number: int, frame: FrameType | None) -> None:
         """Pass only the first signal on, so that no further one can interrupt the removal."""
         may_raise, self._may_raise = self._may_raise, False
-        self._is_interrupted = True
+        self.is_interrupted = True
         usual = self._usual_handlers[number]
         if may_raise and callable(usual):
             usual(number, frame)
@@ -116,7 +117,7 @@ class HeldCluster:
         deadline = loop.time() + STEP_S
 
         def why_stop() -> str:
-            if self._is_interrupted:
+            if self.is_interrupted:
                 return "the run was interrupted"
             return f"saving it took more than {STEP_S:g} s" if loop.time() > deadline else ""
 

@@ -155,6 +155,11 @@ class LiveRun:
         finally:
             await self._cluster.stop()
 
+    @property
+    def got_signal(self) -> bool:
+        """Whether the user asked to stop, even if that was too late to cut the history short."""
+        return self._stop.requested
+
     def record(self, steps: Coroutine[Any, Any, None]) -> None:
         """Run ``steps`` on the cluster's event loop, then close the files. With a folder, Ctrl-C stops the run cleanly.
 

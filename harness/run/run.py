@@ -31,13 +31,17 @@ from quorumquake.nemesis.journal_healing import stopped_by
 
 
 class Finished(msgspec.Struct):
-    """A run that has ended. ``failure`` is the error that ended it early, in one sentence."""
+    """A run that has ended. ``failure`` is the error that ended it early, in one sentence.
+
+    ``got_signal`` says whether Ctrl-C or SIGTERM came, also after the last operation.
+    """
 
     folder: RunFolder
     results: Results
     history: History
     code: ExitCode
     failure: str = ""
+    got_signal: bool = False
 
 
 def run(plan: Plan, watcher: Watcher | None = None) -> Finished:
@@ -71,7 +75,8 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
     results.warnings += live.warnings
 
     _report(plan, folder, results, history, live.failure or held.failure or faults_left(plan.spec, folder))
-    return Finished(folder, results, history, ExitCode(results.exit_code), results.failure)
+    got_signal = live.got_signal or held.is_interrupted
+    return Finished(folder, results, history, ExitCode(results.exit_code), results.failure, got_signal)
 
 
 def _write_beginning(plan: Plan, folder: RunFolder) -> None:

@@ -119,7 +119,7 @@ def _version_lines(table: VersionTable) -> list[str]:
     rows = []
     for row in table.rows:
         stores = " ".join(row.stores) + (f", but not {' '.join(row.differs)}" if row.differs else "")
-        rows.append([row.kind, str(row.start_ts), str(row.commit_ts or "-"), row.writer, stores, row.mark])
+        rows.append([row.kind, str(row.start_ts or "-"), str(row.commit_ts or "-"), row.writer, stores, row.mark])
     return [table.key, *_aligned(rows, ["record", "start_ts", "commit_ts", "by", "on", ""]), *_wrapped(table.notes)]
 
 

@@ -30,7 +30,7 @@ _BOUNDS: Final = re.compile(r"(?:start|end)[ _-]?key.*|(?<=not in region).+", re
 _ERROR_WORD: Final = re.compile(r"[a-z-]{1,40}")
 # The fields in the files of a run that quote a cluster: its logs, its errors, its commands, the bounds of its regions.
 _QUOTING: Final = frozenset(("lines", "start_key", "end_key", "client_said", "warnings", "failure", "note", "details"))
-_OF_OUR_REQUESTS: Final = ("counts", "afterwards")  # among the measurements of a fault
+_PUBLIC_MEASUREMENTS: Final = ("counts", "afterwards", "region")  # of a fault: our own requests, and an id
 
 
 def lines_without_secrets(lines: Iterable[str]) -> Iterator[str]:
@@ -81,7 +81,7 @@ def without_cluster_details(value: Any) -> Any:
         word = str(error[0] if isinstance(error, list) else error)
         kept["error"] = word if _ERROR_WORD.fullmatch(word) else REMOVED
     if isinstance(measured := kept.get("measured"), dict):
-        kept["measured"] = {name: measured[name] for name in _OF_OUR_REQUESTS if name in measured}
+        kept["measured"] = {name: measured[name] for name in _PUBLIC_MEASUREMENTS if name in measured}
     if _is_about_crash(kept):
         sentence = "A server ended by itself. Its message is left out."
         kept |= {name: sentence for name in ("explanation", "sentence", "text") if name in kept}

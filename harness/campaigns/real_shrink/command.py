@@ -125,7 +125,7 @@ def _suspicion_in(folder: RunFolder, results: Results, history: History, anomaly
     story = build_story(folder, results, history)
     if story is None or sort_of(results.anomalies()[story.anomaly]) != sort_of(anomaly):
         return suspicion_of(anomaly, faults_of(history), ())
-    return suspicion_of(results.anomalies()[story.anomaly], faults_of(history), {each.kind for each in story.touching})
+    return suspicion_of(results.anomalies()[story.anomaly], faults_of(history), [each.kind for each in story.touching])
 
 
 def _search_to_end(search: VariantSearch) -> ExitCode:
@@ -206,7 +206,7 @@ class _Repeats:
 
     def _outcome_of(self, finished: Finished) -> Repeat:
         results = finished.results
-        if results.interrupted:
+        if finished.got_signal:
             raise KeyboardInterrupt
         path = str(finished.folder.path)
         findings = findings_by_sort(results)

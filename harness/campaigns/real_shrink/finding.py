@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.checkers.anomalies import ANOMALIES
@@ -49,12 +49,13 @@ def findings_by_sort(results: Results) -> dict[str, Anomaly]:
     return found
 
 
-def suspicion_of(anomaly: Anomaly, faults: Sequence[InjectedFault], touching: Collection[str]) -> dict[str, float]:
-    """Return how suspect each kind of fault is. ``touching`` has the kinds that hit the anomaly's requests or keys."""
+def suspicion_of(anomaly: Anomaly, faults: Sequence[InjectedFault], touching: Sequence[str]) -> dict[str, float]:
+    """Return how suspect each kind of fault is. ``touching`` has the kinds that hit the anomaly, the closest first."""
     suspicion: dict[str, float] = {}
     for fault in faults:
-        closeness = TOUCHED if fault.kind in touching else _closeness_in_time(fault, anomaly)
-        suspicion[fault.kind] = max(closeness, suspicion.get(fault.kind, 0))
+        suspicion[fault.kind] = max(_closeness_in_time(fault, anomaly), suspicion.get(fault.kind, 0))
+    for rank, kind in enumerate(dict.fromkeys(each for each in touching if each in suspicion)):
+        suspicion[kind] = max(TOUCHED - rank, NEARBY)
     return suspicion
 
 

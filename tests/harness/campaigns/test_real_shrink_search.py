@@ -92,6 +92,7 @@ def test_a_variant_that_failed_by_luck_is_given_up():
             return super().chance_of(variant) if self.runs else 1
 
     bug = Lucky(needs=2, chance=1, noticed=0, kinds=8, left_s=1e4)
+    bug.bystanders = [kind for kind in bug.all if kind not in bug.cause][:3]
     assert reaches_goal(bug)
     assert bug.runs.count((bug.runs[0][0], True)) == 3
 

@@ -1,0 +1,97 @@
+"""``shrink`` of a real run, with a script in place of the runs in Docker."""
+
+import json
+import shutil
+
+import pytest
+from msgspec.structs import replace
+
+from quorumquake.cluster import tikv_in_docker
+from quorumquake.harness.campaigns.real_shrink import command
+from quorumquake.harness.campaigns.real_shrink.finding import sort_of
+from quorumquake.harness.cli import guarded, invoke
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.run.clusters import without_engine
+from tests.support.relabelled_runs import edit_json, invalid_run_on_users_cluster
+
+
+@pytest.fixture(scope="module")
+def failed(tmp_path_factory):
+    return invalid_run_on_users_cluster(tmp_path_factory.mktemp("runs"))
+
+
+@pytest.fixture
+def shrink(failed, tmp_path, monkeypatch, capsys):
+    """Return a function that shrinks the run with these outcomes, and returns the code, the output and the specs."""
+    monkeypatch.setattr(tikv_in_docker, "engine_answers", lambda: False)
+    folder = shutil.copytree(failed.folder.path, tmp_path / "run", ignore=shutil.ignore_patterns("shrunk.json"))
+
+    def call(outcomes, *words, **changes):
+        specs = []
+
+        def run(plan):
+            specs.append(plan.spec)
+            if isinstance(outcome := outcomes[len(specs) - 1], BaseException):
+                raise outcome
+            return outcome
+
+        monkeypatch.setattr(command, "run", run)
+        edit_json(folder / "spec.json", **changes)
+        with without_engine(lambda _: None):
+            code = guarded(lambda: invoke(["shrink", str(folder), "--out", str(tmp_path), *words]))
+        return code, capsys.readouterr(), specs
+
+    return call
+
+
+def test_only_fresh_runs_with_the_same_finding_count_and_ctrl_c_keeps_the_best(shrink, failed, tmp_path):
+    crash = Verdict("servers", False, [Anomaly("server-crash", [], "server-crash: the server kv1 crashed: oops")])
+    crashed = replace(failed, results=Results(valid=False, verdicts=[crash]))
+    outcomes = [failed, failed, EnvironmentFailure("no start"), crashed, failed, replace(failed, got_signal=True)]
+    code, printed, specs = shrink(outcomes)
+    assert code == 1
+    assert "3 kinds of faults failed in 2 of 3 fresh runs" in printed.out
+    assert "not confirmed" in printed.out
+    assert "also found: server-crash" in printed.out
+    result = json.loads((tmp_path / "run" / "shrunk.json").read_text())
+    assert {fault.kind for fault in specs[-1].faults} == set(result["best"]["kinds"])
+    assert [file.read_text() for file in tmp_path.glob("shrink/*/scenario.toml")] == [result["scenario"]]
+
+
+def test_nothing_of_the_users_cluster_reaches_a_repeat(shrink):
+    own = [{"id": 1, "kind": "own:private-command", "start": 0, "duration": 1, "plan": {"on": "private-node"}}]
+    code, _, [spec] = shrink([KeyboardInterrupt()], keyspace="private-space", context="private-context", faults=own)
+    assert code == 130
+    assert (spec.cluster, spec.docker.version, spec.fail_fast, spec.no_keep_data) == ("docker", "v8.1.2", True, True)
+    assert "private-" not in repr(spec)
+    assert ".invalid" not in repr(spec)
+
+
+def test_three_errors_in_a_row_end_the_search(shrink):
+    assert shrink([EnvironmentFailure("no image")] * 3)[0] == 4
+
+
+@pytest.mark.parametrize(
+    ("words", "changes", "named"),
+    [
+        ([], {"driver": "their-program"}, "runs code"),
+        ([], {"description": {}}, "--version"),
+        ([], {"cluster": "mysql://db.invalid/test"}, "SQL"),
+        (["--time-limit", "20s"], {}, "--time-limit"),
+        (["--kv", "4"], {"cluster": "sim"}, "--kv"),
+    ],
+)
+def test_what_cannot_be_repeated_is_refused_before_any_run(shrink, words, changes, named):
+    code, printed, specs = shrink([], *words, **changes)
+    assert (code, specs) == (2, [])
+    assert named in printed.err
+
+
+def test_wrong_data_is_one_sort_of_finding_and_each_panic_another():
+    def sorts(*findings):
+        return len({sort_of(Anomaly(name, [], f"{name}: crashed (exit code 1): {text}")) for name, text in findings})
+
+    assert sorts(("stale-read", "a"), ("lost-update", "b"), ("wrong-total", "c")) == 1
+    assert sorts(("stale-read", ""), ("protocol-breach", ""), ("slow-recovery", "")) == 3
+    assert sorts(("server-crash", "region 5"), ("server-crash", "region 71"), ("server-crash", "no peer")) == 2
