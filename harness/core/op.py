@@ -124,7 +124,12 @@ def transactions_in(op: Op) -> tuple[dict[str, Any], ...]:
 
     A dict has the details that the client recorded, such as ``commit_ts`` and the keys ``written``.
     """
-    return (*op.ext.get("earlier", ()), op.ext) if op.ext else ()
+    if not op.ext:
+        return ()
+    earlier = op.ext.get("earlier")
+    if not isinstance(earlier, (list, tuple)):  # reports also show histories that no checker has accepted
+        return (op.ext,)
+    return (*(each for each in earlier if isinstance(each, dict)), op.ext)
 
 
 class TimedOp(Op):

@@ -65,17 +65,26 @@ def request_words(completion: Op, afterwards: Mapping[int, Sequence[Note]]) -> l
 
     ``afterwards`` has the faults that came after a completion, by the start_ts of the transaction.
     """
-    notes: list[Note] = _read((completion.ext or {}).get(REQUEST_FAULTS), list[Note]) or []
-    if afterwards:  # a read may use the start_ts of another transaction, but sends nothing after its completion
-        writers = [each for each in transactions_in(completion) if completion.f not in (READ, STALE_READ, READBACK)]
-        notes += [note for each in writers for note in afterwards.get(_read(each.get("start_ts"), int), ())]
+    ext = completion.ext or {}
+    notes: list[Note] = (_read(ext[REQUEST_FAULTS], list[Note]) or []) if REQUEST_FAULTS in ext else []
+    # A read may use the start_ts of another transaction, but sends nothing after its completion.
+    if afterwards and completion.f not in (READ, STALE_READ, READBACK):
+        for each in transactions_in(completion):
+            notes += afterwards.get(_read(each.get("start_ts"), int), ())
+    if not notes:
+        return []
     return list(dict.fromkeys(_sentence(*note) for note in notes if note[0] in _SENTENCES))
 
 
 def _sentence(fault: str, request: str, key: str, ms: int) -> str:
     account = _ACCOUNT.fullmatch(key)
     name = f" of account {int(account[1])}" if account else key and f" of key {_REGION.sub('', key)}"
-    return _SENTENCES[fault].format(request=_REQUESTS.get(request, request) + name, ms=ms)
+    return fault_phrase(fault, _REQUESTS.get(request, request) + name, ms)
+
+
+def fault_phrase(fault: str, request: str, ms: int) -> str:
+    """Say what a fault did to a request of an operation: ``its prewrite arrived 319 ms late``."""
+    return _SENTENCES.get(fault, "its {request} had the fault {fault}").format(request=request, ms=ms, fault=fault)
 
 
 def _read(value: Any, kind: Any) -> Any:

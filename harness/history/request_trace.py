@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REQUESTS, RunFolder
 from quorumquake.harness.history.trace_file import (
     DAMAGE,
@@ -20,9 +21,12 @@ from quorumquake.harness.history.trace_file import (
     read_blocks,
     read_buffer,
 )
-from quorumquake.harness.history.traced_request import READ_TYPES, TracedRequest
+from quorumquake.harness.history.traced_request import READ_TYPES, Route, TracedRequest
+
+_Request = TypeVar("_Request", TracedRequest, Route)
 
 _CACHED_BLOCKS: Final = 64
+_LONGEST_WAIT: Final = 60 * SECOND  # for an answer; the index of a block has only the times of sending
 _NO_TRACE: Final = "This run has no trace of its requests."
 
 
@@ -68,7 +72,7 @@ class RequestTrace:
         operations read at one timestamp and at the same time, both get these reads.
         """
         since, until = invocation.time, math.inf if completion is None else completion.time
-        timestamps = set(_timestamps_of(completion)) if completion else set[int]()
+        timestamps = set(timestamps_of(completion)) if completion else set[int]()
 
         def is_caused(request: TracedRequest) -> bool:
             if request.relayed and request.type in READ_TYPES:
@@ -101,6 +105,30 @@ class RequestTrace:
             lambda block: block.faulted and overlaps(block),
             lambda request: bool(request.faults) and since <= request.sent <= until,
         )
+
+    def under_way(self, windows: Mapping[int, tuple[int, int, int]]) -> Iterator[tuple[int, Route]]:
+        """Yield each request that was under way in a window, after the key of that window, in no fixed order.
+
+        A window is a region, or 0 for all, and the first and last time. This query is fast enough for a whole run.
+        """
+        origin = self._origin or 0
+        for block in self._blocks:
+            first, last = block.first - origin, block.last - origin + _LONGEST_WAIT
+            near = [key for key, (_, since, until) in windows.items() if first <= until and since <= last]
+            routes = self._routes_by_region(block) if near else {}
+            for key in near:
+                region, since, until = windows[key]
+                for route in routes.get(region, ()):
+                    if route.sent <= until and since <= (route.answer.time if route.answer else route.sent):
+                        yield key, route
+
+    def _routes_by_region(self, block: Block) -> dict[int, list[Route]]:
+        """Return the requests of a block that left their client, with the times of the history. Region 0 has all."""
+        routes = [each for each in self._decode(block.routes) if not each.answer or each.answer.error != "NotSent"]
+        found: defaultdict[int, list[Route]] = defaultdict(list)
+        for route in routes:
+            found[route.region].append(route)
+        return found | {0: routes}
 
     def _load(self, path: Path, read: Callable[[Path], Iterator[Block | None]]) -> None:
         try:
@@ -137,8 +165,12 @@ class RequestTrace:
         return [found[identity] for identity in sorted(found)]
 
     def _expand(self, position: int) -> list[TracedRequest]:
+        return self._decode(self._blocks[position].unpack)
+
+    def _decode(self, unpack: Callable[[], list[_Request]]) -> list[_Request]:
+        """Return the requests of a block with the times of the history; none if it is damaged."""
         try:
-            requests = self._blocks[position].unpack()
+            requests = unpack()
         except DAMAGE:
             self._is_damaged = True
             return []
@@ -152,7 +184,7 @@ class RequestTrace:
         return requests
 
 
-def _timestamps_of(completion: Op) -> Iterator[int]:
+def timestamps_of(completion: Op) -> Iterator[int]:
     """Yield the timestamps of an operation's transactions and snapshots."""
     earlier = (completion.ext or {}).get("earlier")
     for details in (completion.value, completion.ext, *(earlier if isinstance(earlier, list) else ())):

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.history.run_folder import REQUESTS, RunFolder, open_regular
-from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.harness.history.traced_request import Route, TracedRequest
 
 MARKER: Final = b"\xc1qqtrace1"  # precedes each block, so that a torn block costs only itself
 FILE_BYTES: Final = 128 << 20  # a file of this size takes no further requests
@@ -34,6 +34,7 @@ _LENGTH: Final = struct.Struct("<I")
 _COUNTERS: Final = struct.Struct(f"<{len(DROP_REASONS)}Q")
 _ARRAY: Final = b"\xdd"  # in msgpack, it starts an array whose size follows in four bytes
 _decode_requests: Final = msgspec.msgpack.Decoder(list[TracedRequest]).decode
+_decode_routes: Final = msgspec.msgpack.Decoder(list[Route]).decode
 
 
 class Block(msgspec.Struct, omit_defaults=True):
@@ -50,7 +51,14 @@ class Block(msgspec.Struct, omit_defaults=True):
 
     def unpack(self) -> list[TracedRequest]:
         """Return its requests as they are stored. Raises one of ``DAMAGE``."""
-        return _decode_requests(zlib.decompressobj().decompress(self.requests, 2 * PAGE_BYTES))
+        return _decode_requests(self._decompress())
+
+    def routes(self) -> list[Route]:
+        """Return the routes of its requests as they are stored. Raises one of ``DAMAGE``."""
+        return _decode_routes(self._decompress())
+
+    def _decompress(self) -> bytes:
+        return zlib.decompressobj().decompress(self.requests, 2 * PAGE_BYTES)
 
 
 def pack_timestamp(ts: int) -> bytes:

@@ -121,3 +121,24 @@ class TracedRequest(msgspec.Struct, omit_defaults=True, gc=False):
         if self.type in ("Scan", "RawScan"):
             return (self.start or b"") <= key and (self.end is None or key < self.end)
         return key in self.keys
+
+
+class RouteEnd(msgspec.Struct, gc=False):
+    """The fields of a ``StoreAnswer`` that say when and how a request ended."""
+
+    time: int = 0
+    error: str = ""
+
+
+class Route(msgspec.Struct, gc=False):
+    """The fields of a ``TracedRequest`` that say who sent it where and when. They decode faster than the whole."""
+
+    type: str
+    sent: int
+    process: int = NO_PROCESS
+    began: int | None = None
+    relayed: bool = False
+    start_ts: int = 0
+    store: str = ""
+    region: int = 0
+    answer: RouteEnd | None = None

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from quorumquake.checkers.seen import SeenTxn, is_record, records_of
 from quorumquake.checkers.txn.columns import micro_op_name
-from quorumquake.harness.core.op import INFO, OK, READBACK, Op
+from quorumquake.harness.core.op import INFO, OK, READBACK, Op, transactions_in
 from quorumquake.harness.core.text import ELLIPSIS, count, printable
 from quorumquake.reports.explorer.lives import (
     KeyWrite,
@@ -62,7 +62,7 @@ class AccessCollector:
             return self._bank
         if any(op.value for op in begun) and all(is_transaction(op.value) for op in begun):
             return self._transaction
-        noted = any("reads" in notes or "written" in notes for op in ended for notes in transactions_of(op))
+        noted = any("reads" in notes or "written" in notes for op in ended for notes in transactions_in(op))
         writes = names & {"write", "cas"}
         if writes and all(f.endswith("read") for f in names - writes) and (self._keyed or not noted):
             return self._register
@@ -171,7 +171,7 @@ class AccessCollector:
 
     def _noted(self, _: Op, last: Op) -> None:
         """Add the reads and writes that the client recorded in the completion ``last`` to each key's versions."""
-        for notes in transactions_of(last):
+        for notes in transactions_in(last):
             txn = SeenTxn.of(last.index, _well_formed(notes), identity)
             for key, writer in txn.reads:
                 history = self._use(key)
@@ -228,16 +228,6 @@ class AccessCollector:
         return history
 
 
-def transactions_of(op: Op) -> list[dict[str, Any]]:
-    """Return a dict per transaction of an operation, oldest first, with its reads, written keys and timestamps.
-
-    The client records these in ``op.ext``. The list is empty if that is missing.
-    """
-    if not op.ext:
-        return []
-    return [*(notes for notes in _items(op.ext.get("earlier")) if isinstance(notes, dict)), op.ext]
-
-
 def _well_formed(notes: dict[str, Any]) -> dict[str, Any]:
     """Return a copy of a transaction's record without malformed data in ``reads``, ``written`` and ``deleted``.
 
@@ -247,11 +237,13 @@ def _well_formed(notes: dict[str, Any]) -> dict[str, Any]:
     return {**notes, "reads": reads, "written": _items(notes.get("written")), "deleted": _items(notes.get("deleted"))}
 
 
-def stores_of(invocation: Op, last: Op) -> tuple[str, ...]:
+def stores_of(invocation: Op, last: Op) -> frozenset[str]:
     """Return the nodes that got the operation or answered its reads, as far as the history records them."""
-    sources = (each for notes in transactions_of(last) for each in _items(notes.get("read_sources")))
-    nodes = [invocation.node, last.node, *(each[0] for each in sources if _is_pair(each))]
-    return tuple(sorted({node for node in nodes if node and isinstance(node, str)}))
+    nodes = [invocation.node, last.node]
+    for notes in transactions_in(last):
+        if sources := notes.get("read_sources"):
+            nodes += [each[0] for each in _items(sources) if _is_pair(each)]
+    return frozenset([node for node in nodes if node and isinstance(node, str)])
 
 
 def _ending_in(element: Any) -> str:

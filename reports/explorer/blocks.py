@@ -17,6 +17,7 @@ from quorumquake.harness.core.op import Op, label_of
 from quorumquake.harness.core.text import ELLIPSIS, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.reports.explorer.accesses import is_transaction
+from quorumquake.reports.explorer.hits import Hits
 from quorumquake.reports.explorer.lives import NO_WRITER, VersionHistory
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.operations import title_of
@@ -39,6 +40,7 @@ class TimelineEntry(msgspec.Struct, frozen=True):
         keys: the numbers of its keys.
         trace: its trace id, or empty.
         exact: its times as text, if the timeline's own differ from them or cannot hold them.
+        hits: the faults that hit it, if any.
     """
 
     invocation: Op
@@ -47,6 +49,7 @@ class TimelineEntry(msgspec.Struct, frozen=True):
     keys: list[int]
     trace: str
     exact: dict[str, str]
+    hits: Hits | None
 
 
 def pack(content: Any) -> str:
@@ -105,6 +108,7 @@ class OperationBlocks:
             "titles": [_text(_title(entry.invocation), 80) for entry in entries],
             "errors": errors,
             "traces": [entry.trace for entry in entries],
+            "hits": [entry.hits for entry in entries],
             "keyCounts": [len(entry.keys) for entry in entries],
             "keys": [entry.keys[:_KEYS] for entry in entries],
             "shapes": list(shapes),

@@ -17,9 +17,11 @@ from markupsafe import Markup
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
+from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.reports.explorer.payload import Extras, build_payload
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.operations import NO_TRACES, Traces
+from quorumquake.reports.story.model import Story
 
 _FOLDER: Final = Path(__file__).parent
 _IMPORT: Final = re.compile(r'^import [^;]* from "\./(.*)";\n', re.MULTILINE)
@@ -55,12 +57,15 @@ def build_explorer(
     logs: NodeLogs | None = None,
     traces: Traces = NO_TRACES,
     names: Mapping[str, str] | None = None,
+    requests: RequestTrace | None = None,
+    story: Story | None = None,
 ) -> Explorer:
     """Return the timeline of a history of a run, or from any file that ``check`` takes.
 
     ``threads`` counts the client threads, 0 if that is not known. ``names`` has the name of the node at each address.
+    The timeline opens at the anomaly of the ``story``.
     """
-    payload = build_payload(history, results, Extras(threads, leaders, logs, traces, names or {}))
+    payload = build_payload(history, results, Extras(threads, leaders, logs, traces, names or {}, requests, story))
     script, script_hash = inline_script(_join_modules())
     return Explorer(
         markup=_read("explorer.html")

@@ -5,7 +5,7 @@ Each line is one compressed block of JSON. The browser unpacks the first one, th
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -19,6 +19,7 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
+from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.reports.explorer.accesses import AccessCollector, Call, stores_of
 from quorumquake.reports.explorer.blocks import (
@@ -30,9 +31,11 @@ from quorumquake.reports.explorer.blocks import (
     pack_logs,
     pack_versions,
 )
+from quorumquake.reports.explorer.hits import HitFinder
 from quorumquake.reports.explorer.scene import KeptOperations, Scene, find_invocations, select_operations
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.operations import Traces
+from quorumquake.reports.story.model import Story
 
 ROOM: Final = 9_400_000  # bytes; the rest of a page of 10 MB is for its text and figures
 OPERATIONS: Final = 110_000  # that are kept at most
@@ -52,13 +55,17 @@ class Extras(msgspec.Struct, frozen=True):
     logs: NodeLogs | None
     traces: Traces
     names: Mapping[str, str] = {}
+    requests: RequestTrace | None = None
+    story: Story | None = None
 
 
 def build_payload(history: History, results: Results, extras: Extras) -> str:
     """Return the packed data of the interactive timeline. It leaves operations out until it fits into the page."""
-    scene = Scene(history, results)
+    scene = Scene(history, results, extras.story)
+    finder = HitFinder(scene.faults, extras.requests, extras.names, (int(history.time[0]), int(history.time[-1])))
+    scene.notes += finder.notes
     every = find_invocations(history)
-    sample = list(_read(history, every[:: max(len(every) // _SAMPLE, 1)]))
+    sample = _read(history, every[:: max(len(every) // _SAMPLE, 1)])
     width = sum(len(printable(op.value, _READ_BYTES // 100)) + 100 for _, op in sample if op) // max(len(sample), 1)
     limit = min(OPERATIONS, _READ_BYTES // max(width, 1))
     moments, around = scene.moments()
@@ -85,7 +92,9 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         left = room - sum(map(len, logs.values())) - len(kept.begins) * (_PER_OPERATION + keys * _PER_KEY)
         details = OperationBlocks(len(kept.begins), int(min(left, room * 0.7)), set(scene.named_positions()))
         with no_garbage_collection():
-            index, blocks = _describe(history, scene, kept, AccessCollector(sample), details, extras=extras)
+            index, blocks = _describe(
+                history, scene, kept, AccessCollector(sample), details, finder=finder, extras=extras
+            )
         if kept.windows is not None:
             index["notes"].insert(0, _explain_windows(len(kept.begins), len(every), around))
         text = "\n".join([pack(shared | index), *blocks, *logs.values()])
@@ -101,9 +110,11 @@ def _explain_windows(kept: int, total: int, around: str) -> str:
     )
 
 
-def _read(history: History, begins: Longs) -> Iterable[Call]:
-    for begin, end in zip(begins.tolist(), history.pair[begins].tolist(), strict=True):
-        yield history.op(begin), history.op(end) if end >= 0 else None
+def _read(history: History, begins: Longs) -> list[Call]:
+    ends = history.pair[begins]
+    completions = iter(history.ops_at(ends[ends >= 0]))
+    pairs = zip(history.ops_at(begins), ends.tolist(), strict=True)
+    return [(invocation, next(completions) if end >= 0 else None) for invocation, end in pairs]
 
 
 def _describe(
@@ -113,6 +124,7 @@ def _describe(
     accesses: AccessCollector,
     details: OperationBlocks,
     *,
+    finder: HitFinder,
     extras: Extras,
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the data of the HTML timeline for the ``kept`` operations: an index, and compressed text blocks.
@@ -123,8 +135,9 @@ def _describe(
     begins, ends = kept.begins, history.pair[kept.begins]
     named = set(scene.named_positions())
     indices: list[int] = []
-    stores: dict[tuple[str, ...], int] = {}
+    stores: dict[frozenset[str], int] = {}
     store_of: list[int] = []
+    marks: list[int] = []
     for first in range(0, len(begins), BLOCK_OPS):
         entries = []
         for invocation, completion in _read(history, begins[first : first + BLOCK_OPS]):
@@ -132,10 +145,11 @@ def _describe(
             trace = extras.traces.find(invocation, completion)
             keys = accesses.add(len(indices), invocation, completion)
             indices.append(history.number(invocation.index))
-            nodes = tuple(sorted({extras.names.get(store, store) for store in stores_of(invocation, last)}))
-            store_of.append(stores.setdefault(nodes, len(stores)))
+            store_of.append(stores.setdefault(stores_of(invocation, last), len(stores)))
             exact = _exact_times(scene, invocation, completion) if scene.timed else {}
-            entries.append(TimelineEntry(invocation, last, indices[-1], keys, trace.id if trace else "", exact))
+            hits = finder.of_operation(invocation, completion)
+            marks.append(bool(hits.requests) + 2 * bool(hits.raft) if hits else 0)
+            entries.append(TimelineEntry(invocation, last, indices[-1], keys, trace.id if trace else "", exact, hits))
         details.add(entries)
     versions, first_keys = pack_versions(accesses.histories.values())
     numbers = {at: number for number, at in enumerate(begins.tolist()) if at in named}
@@ -153,7 +167,9 @@ def _describe(
         "f": f.tolist(),
         "names": [printable(history.f_names[code], 40) for code in used.tolist()],
         "store": store_of,
-        "stores": [[printable(node, 40) for node in nodes] for nodes in stores],
+        "stores": [sorted({printable(extras.names.get(node, node), 40) for node in nodes}) for nodes in stores],
+        "marks": marks,
+        "opening": [numbers[at] for at in scene.opening if at in numbers],
         **scene.describe_processes(begins, extras.threads),
         "incidents": scene.describe_incidents(numbers),
         "proofs": scene.describe_proofs(numbers),
@@ -169,8 +185,8 @@ def _exact_times(scene: Scene, invocation: Op, completion: Op | None) -> dict[st
 
     The keys are ``recorded start`` and ``recorded end``.
     """
-    return {
-        name: str(op.time)
-        for name, op in (("recorded start", invocation), ("recorded end", completion))
-        if op and op.time > 0 and (scene.end >= EXACT or op.time - scene.origin != scene.clock[op.index])
-    }
+    times: dict[str, str] = {}
+    for name, op in (("recorded start", invocation), ("recorded end", completion)):
+        if op and op.time > 0 and (scene.end >= EXACT or op.time - scene.origin != scene.clock.item(op.index)):
+            times[name] = str(op.time)
+    return times

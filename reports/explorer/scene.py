@@ -21,7 +21,9 @@ from quorumquake.reports import wording
 from quorumquake.reports.explorer.lives import describe, identity
 from quorumquake.reports.fault_wording import plan_words
 from quorumquake.reports.leaders import leader_terms
+from quorumquake.reports.raft_scope import raft_scope
 from quorumquake.reports.statistics import begin_of_epoch
+from quorumquake.reports.story.model import Story
 
 _DAY: Final = 86_400 * SECOND
 _BUCKETS: Final = 400  # of the overview
@@ -47,10 +49,11 @@ class Scene:
         clock: the time of each entry.
         end: the time of the last entry, at least 1.
         faults: in the order of their start, on the clock of the history.
+        opening: the positions of the invocations that the first view shows. The panel has the first of them.
         notes: sentences on what the timeline leaves out.
     """
 
-    def __init__(self, history: History, results: Results) -> None:
+    def __init__(self, history: History, results: Results, story: Story | None) -> None:
         self._history = history
         self.timed = bool(history.time[-1] > history.time[0])
         first = int(history.time[0])
@@ -63,8 +66,11 @@ class Scene:
         self._incidents = [(each, self._find(each.ops[:_OPS])) for each in results.incidents[:_INCIDENTS]]
         anomalies = results.anomalies()
         leading = [number for each in results.incidents for number in each.proof[:1] if 0 <= number < len(anomalies)]
+        if story:
+            leading.insert(0, story.anomaly)
         chosen = [anomalies[number] for number in dict.fromkeys([*leading, *range(len(anomalies))])][:_PROOFS]
         self._proofs = [(each, self._find([*(e.source for e in each.cycle), *each.ops][:_OPS])) for each in chosen]
+        self.opening = list(self._find(each.op for each in story.transactions).values()) if story else []
 
     def _find(self, indices: Iterable[int]) -> dict[int, int]:
         """Map each operation index to the position of its invocation. Skip indices that the history lacks."""
@@ -74,7 +80,8 @@ class Scene:
 
     def named_positions(self) -> list[int]:
         """Return the history positions of the invocations involved in reported anomalies, the most important first."""
-        return list(dict.fromkeys(at for _, ops in [*self._proofs, *self._incidents] for at in ops.values()))
+        named = (at for _, ops in [*self._proofs, *self._incidents] for at in ops.values())
+        return list(dict.fromkeys([*self.opening, *named]))
 
     def moments(self) -> tuple[list[int], str]:
         """Return the history positions around which a shortened timeline keeps operations, and a phrase for them.
@@ -119,6 +126,7 @@ class Scene:
                 "failed": fault.error is not None,
                 "nodes": [printable(node, _NAME) for node in fault.targets[:_TARGETS]],
                 "remark": printable(self._remark(fault), 160),
+                "relayed": printable(scope.words) if (scope := raft_scope(fault)) else "",
             }
             for fault in self.faults[:_FAULTS]
         ]

@@ -32,12 +32,13 @@ export function spanOfIncident(data, incident) {
   return incident.span ?? (incident.ops.length ? data.spanOf(incident.ops) : null);
 }
 
-/** Return what the page shows first: the first incident, the first proof, or everything. @param {Data} data @returns {View} */
+/** Return what the page shows first: the story, the first incident or proof, or everything. @param {Data} data @returns {View} */
 export function firstView(data) {
-  const { incidents, proofs, end } = data.index;
-  const span = (incidents[0] && spanOfIncident(data, incidents[0])) ?? (proofs[0] && data.spanOf(proofs[0].ops));
+  const { incidents, proofs, opening, end } = data.index;
+  const finding = (incidents[0] && spanOfIncident(data, incidents[0])) ?? (proofs[0] && data.spanOf(proofs[0].ops));
+  const span = opening.length ? data.spanOf(opening) : finding;
   const time = span ? frame(data, span) : { from: 0, to: end };
-  return { ...time, op: -1, key: "", process: "", node: "", outcome: "" };
+  return { ...time, op: opening[0] ?? -1, key: "", process: "", node: "", outcome: "" };
 }
 
 /**

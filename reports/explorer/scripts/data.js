@@ -2,6 +2,9 @@
 
 import { byName, OUTCOMES, SECOND } from "./text.js";
 
+export const REQUEST_MARK = 1;
+export const RAFT_MARK = 2;
+
 /** @param {string} line */
 function unpack(line) {
   const text = atob(line);
@@ -20,7 +23,7 @@ function runningTotals(steps, start = 0) {
 }
 
 /** @param {OperationBlock} block @returns {Details[]} */
-function readOperations({ labels, titles, errors, traces, keyCounts, keys, shapes, shapeOf, columns }) {
+function readOperations({ labels, titles, errors, traces, hits, keyCounts, keys, shapes, shapeOf, columns }) {
   const cursors = new Map(columns.map(([name, first, values]) => [name, { integer: BigInt(first), values, at: 0 }]));
   /** @param {string} name @returns {[string, string]} */
   function nextField(name) {
@@ -31,7 +34,16 @@ function readOperations({ labels, titles, errors, traces, keyCounts, keys, shape
     return [name, String(cursor.integer)];
   }
   const fields = shapeOf.map((shape) => shapes[shape].map(nextField));
-  return labels.map((label, at) => [label, titles[at], errors[at], traces[at], keyCounts[at], keys[at], fields[at]]);
+  return labels.map((label, at) => [
+    label,
+    titles[at],
+    errors[at],
+    traces[at],
+    keyCounts[at],
+    keys[at],
+    fields[at],
+    hits[at],
+  ]);
 }
 
 /** @param {PackedLife} packed @returns {Life} */

@@ -1,5 +1,6 @@
 // Draws one view of the history, and finds what is under the pointer.
 
+import { drawMarks } from "./hits.js";
 import { AXIS_HEIGHT } from "./layout.js";
 import { drawOverview } from "./overview.js";
 import { Painter } from "./paint.js";
@@ -111,6 +112,7 @@ export class Chart {
       }
       this.#drawProof(paint);
       this.#drawSelection(paint);
+      drawMarks(paint, this);
     });
     drawOverview(this.data, this.view, this.layout);
   }

@@ -1,5 +1,6 @@
 // The panel beside the chart: the open operation, or else where to begin. And the log lines of that moment.
 
+import { describeRaftHits } from "./hits.js";
 import { describeFault } from "./layout.js";
 import { button, count, duration, element, OUTCOMES, SECOND } from "./text.js";
 
@@ -90,7 +91,8 @@ export async function describeStart(data, view, actions) {
 export async function describeOperation(data, view, actions) {
   const { op } = view;
   const { index, begin, end } = data;
-  const [label, title, error, trace, keyCount, keys, fields] = await data.details(op);
+  const [label, title, error, trace, keyCount, keys, fields, hits] = await data.details(op);
+  const [requestFaults, raftFaults] = hits ?? [[], []];
   const completed = index.length[op] >= 0;
   const head = element(
     "div",
@@ -119,13 +121,18 @@ export async function describeOperation(data, view, actions) {
   const accesses = await Promise.all(keys.map((key) => describeAccess(data, actions, key, op)));
   const others =
     keyCount > keys.length ? [element("p", "sub", `and ${count(keyCount - keys.length, "other key")}`)] : [];
-  const faults = index.faults.filter((fault) => !fault.failed && fault.begin <= end[op] && fault.end >= begin[op]);
+  const met = raftFaults.map(([at]) => index.faults[at]);
+  const faults = index.faults.filter(
+    (fault) => !fault.failed && fault.begin <= end[op] && fault.end >= begin[op] && !met.includes(fault),
+  );
   const paragraph = (/** @type {string} */ text) => element("p", "", text);
   return [
     head,
     paragraph(title),
-    ...group("Operation", [facts]),
     ...group("In the proof of", await Promise.all(proofs.map((proof) => describeProof(data, view, actions, proof)))),
+    ...group("Faults of its requests", requestFaults.map(paragraph)),
+    ...group("Raft messages of its regions", describeRaftHits(data, raftFaults)),
+    ...group("Operation", [facts]),
     ...group(
       "In the incident",
       incidents.map((incident) => paragraph(incident.sentence)),

@@ -2,6 +2,7 @@
 
 import { FILTERS, limitSpan } from "./address.js";
 import { listen } from "./gestures.js";
+import { explainMarks } from "./hits.js";
 import { byName, clamp, duration, OUTCOMES, part } from "./text.js";
 
 /** @import { Explorer } from "./main.js" */
@@ -55,6 +56,7 @@ export function setUpTools(explorer) {
     part("status").textContent = copied ? "The link to this view is copied." : "Copy the link from the address bar.";
   });
   part("proved").hidden = !proved.size;
+  explainMarks(explorer.data);
   const origin = index.origin === "0" ? [] : [`The axis counts from ${explorer.data.instant(0)}.`];
   const untimed = index.timed ? [] : ["The history has no times, so the axis counts its entries."];
   part("notes").textContent = [...index.notes, ...origin, ...untimed].join(" ");
@@ -73,6 +75,7 @@ function showTip({ chart, data }, x, y) {
     const took = index.timed && index.length[op] >= 0 ? ` after ${duration(index.length[op])}` : "";
     const name = data.peek(op)?.slice(0, 2).join(" ") ?? index.names[index.f[op]];
     tip.textContent = `${name}\nprocess ${index.processes[index.process[op]]}, ${OUTCOMES[index.outcome[op]]}${took}`;
+    for (const fault of data.peek(op)?.[7]?.[0] ?? []) tip.append(`\n${fault}`);
     data.details(op); // the next tip has its name
   }
   tip.style.left = `${clamp(x + 12, 0, part("chart").clientWidth - tip.offsetWidth)}px`;

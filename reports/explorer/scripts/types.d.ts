@@ -12,7 +12,12 @@ interface Fault {
   failed: boolean;
   nodes: string[];
   remark: string;
+  /** What the relay did to Raft messages; empty unless the fault can be matched to requests. */
+  relayed: string;
 }
+
+/** The faults of an operation's requests; and each fault of Raft messages, as a position in `faults`, with a request. */
+type Hits = [requests: string[], raft: [fault: number, request: string][]];
 
 interface Incident {
   kind: string;
@@ -52,6 +57,8 @@ interface Index {
   f: number[];
   store: number[];
   process: number[];
+  /** The sum of `REQUEST_MARK` and `RAFT_MARK`, for the faults that hit it. */
+  marks: number[];
 
   names: string[];
   stores: string[][];
@@ -62,6 +69,8 @@ interface Index {
   leaders: { group: string; terms: [begin: number, end: number, node: string][] }[];
   incidents: Incident[];
   proofs: Proof[];
+  /** The operations of the story. The page opens with the first of them in the panel. */
+  opening: number[];
   keys: string[];
   /** The number of the first key in each block of keys. */
   firstKeys: number[];
@@ -80,6 +89,7 @@ type Details = [
   keyCount: number,
   firstKeys: number[],
   fields: [name: string, text: string][],
+  hits: Hits | null,
 ];
 
 /** The details of `blockOps` operations, in columns. */
@@ -88,6 +98,7 @@ interface OperationBlock {
   titles: string[];
   errors: string[];
   traces: string[];
+  hits: (Hits | null)[];
   keyCounts: number[];
   keys: number[][];
   /** The names of the fields of each operation, as a position in `shapes`. */
