@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 )
@@ -40,13 +41,47 @@ func (r *relay) handle(_ any, in grpc.ServerStream) error {
 	c := call{newCall(in, route.conn), route, &r.rules}
 	switch c.Method {
 	case raftMethod, batchMethod:
-		return c.Forward(in.Context(), c.nextPassing, c.Answer)
+		return c.forwardMessages()
 	case snapshotMethod:
 		return c.forwardWhole(readSnapshot)
 	case checkLeaderMethod:
 		return c.forwardWhole(readCheckLeader)
 	}
 	return c.Forward(in.Context(), c.Next, c.Answer)
+}
+
+// forwardMessages passes a stream of Raft messages on. Until the receiver can be reached, it loses them and keeps the
+// stream open: a store whose new stream fails waits for 5 s, so a store that has restarted would hear nothing for so long.
+func (c *call) forwardMessages() error {
+	for {
+		first, err := c.nextPassing()
+		if err == io.EOF {
+			return c.Forward(c.in.Context(), oneByOne(nil), c.Answer)
+		} else if err != nil {
+			return err
+		}
+		if !isReachable(c.in.Context(), c.conn) {
+			continue
+		}
+		unsent := oneByOne([][]byte{first})
+		return c.Forward(c.in.Context(), func() ([]byte, error) {
+			if frame, err := unsent(); err == nil {
+				return frame, nil
+			}
+			return c.nextPassing()
+		}, c.Answer)
+	}
+}
+
+// isReachable reports whether a connection is ready. It waits for the first attempt to connect, and for no later one.
+func isReachable(ctx context.Context, conn *grpc.ClientConn) bool {
+	for {
+		state := conn.GetState()
+		conn.Connect()
+		if (state != connectivity.Idle && state != connectivity.Connecting) || !conn.WaitForStateChange(ctx, state) {
+			return state == connectivity.Ready
+		}
+	}
 }
 
 // nextPassing returns the next frame of a stream of Raft messages, without those that a rule loses or holds.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"reflect"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -66,6 +67,7 @@ type stage struct {
 	proxy   string
 	sender  *grpc.ClientConn
 	arrived chan []byte
+	refused atomic.Int32 // so many further attempts to connect to kv2 fail
 }
 
 func newStage(t *testing.T) *stage {
@@ -81,7 +83,12 @@ func newStage(t *testing.T) *stage {
 		}))
 	go server.Serve(receiver)
 	t.Cleanup(server.Stop)
-	s.relay = newRelay(func(context.Context, link) (net.Conn, error) { return net.Dial("tcp", receiver.Addr().String()) })
+	s.relay = newRelay(func(context.Context, link) (net.Conn, error) {
+		if s.refused.Add(-1) >= 0 {
+			return nil, net.ErrClosed
+		}
+		return net.Dial("tcp", receiver.Addr().String())
+	})
 	proxy := listen()
 	s.proxy = proxy.Addr().String()
 	s.addStore("kv1", "kv1:1", proxy)
@@ -136,6 +143,16 @@ func TestOneRegionIsLostAndTheRestArrivesUnaltered(t *testing.T) {
 	equal(t, s.call("/deadlock.Deadlock/Detect", heartbeat(5, 3)), nil)
 	equal(t, s.rules.remove(1).Lost, map[string]int{"heartbeat": 2})
 	s.expect(t, batch(heartbeat(4, 1), nonsense), nonsense, heartbeat(6, 2), heartbeat(5, 3))
+}
+
+func TestAStreamStaysOpenUntilItsReceiverIsBack(t *testing.T) {
+	s := newStage(t)
+	s.refused.Store(2)
+	out := must(s.sender.NewStream(context.Background(), anyStream, raftMethod))
+	for len(s.arrived) == 0 {
+		equal(t, out.SendMsg(heartbeat(5, 1)), nil)
+		time.Sleep(50 * time.Millisecond)
+	}
 }
 
 func TestHeldMessagesOutliveTheirSenderInOrder(t *testing.T) {
