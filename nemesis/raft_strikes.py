@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import itertools
 from collections.abc import AsyncIterator, Mapping
 from typing import Any, Final, cast
 
@@ -21,19 +20,18 @@ from quorumquake.cluster.api.raft import (
 from quorumquake.harness.config.option_types import choice, whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.faults import RAFT_POWER_LOSS
+from quorumquake.harness.history.faults import RAFT_POWER_LOSS, RAFT_SLOW_DISK
 from quorumquake.nemesis.churn import attempt, spare_border
-from quorumquake.nemesis.effects import Dead, Effect, Paused, Severed, Stalled
+from quorumquake.nemesis.effects import Dead, Effect, Paused, Severed, Slowed, Stalled
 from quorumquake.nemesis.fault import Parameter
 from quorumquake.nemesis.raft_faults import LONGEST_MS, members_at, members_of
-from quorumquake.nemesis.raft_triggers import OF_BORDERS, Strike, Triggered, ruling, sleep_ms
+from quorumquake.nemesis.raft_triggers import OF_BORDERS, SIDE_RULES, Strike, Triggered, ruling, sleep_ms
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams, complete_key
 
 _LEASE_MS: Final = 10 * QUICK_TICK_MS  # a little longer than a lease with the tick of --deep
 _RESTART_MS: Final = 5_000  # from the kill of a store until it has voted, and a client has found the new leader
 _SETTLE_MS: Final = 300
-_SIDE_RULES: Final = itertools.count(-1, -1)  # the ids of a fault's further rules; the ids of faults are positive
 
 
 class TriggeredHold(Triggered):
@@ -64,7 +62,7 @@ class TriggeredHandOver(Triggered):
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw a type of message without which a follower can still take over, and whether its new lease runs out."""
         when = stream.choice(("read-index", "read-index", "heartbeat-response"))
-        held = {"when": when, "links": ["sender>*"], "messages": [when], "store": "sender"}
+        held = {"when": when, "links": ["sender>*"], "messages": [when], "store": "sender", "lagging": False}
         deaf_ms = topology.scaled(stream.choice((0, _LEASE_MS, _LEASE_MS)))
         return {**super().draw(stream, topology), **held, "deaf_ms": deaf_ms}
 
@@ -77,7 +75,7 @@ class TriggeredHandOver(Triggered):
             yield evidence
             return
         answers = ("heartbeat-response", "append-response")
-        deaf = RaftRule(next(_SIDE_RULES), "hold", ((ANY_STORE, strike.store),), strike.members.region, answers)
+        deaf = RaftRule(next(SIDE_RULES), "hold", ((ANY_STORE, strike.store),), strike.members.region, answers)
         await sleep_ms(_SETTLE_MS, situation)  # a leader serves only after it has committed an entry
         async with ruling(deaf, situation):
             await sleep_ms(plan["deaf_ms"], situation)
@@ -118,7 +116,7 @@ class RestartInLease(Triggered):
     async def prepared(self, plan: FaultParams, situation: Situation) -> AsyncIterator[RegionMembers]:
         """Cut the first follower off from the leader. The second gets no entries, or it would refuse its vote."""
         members = members_at(plan, situation)
-        no_entries = RaftRule(next(_SIDE_RULES), "lose", ((members.leader, ANY_STORE),), members.region, ("append",))
+        no_entries = RaftRule(next(SIDE_RULES), "lose", ((members.leader, ANY_STORE),), members.region, ("append",))
         async with ruling(no_entries, situation), ruling(_cut_from_leader(members.followers[0], members), situation):
             yield members
 
@@ -139,7 +137,7 @@ class RestartInLease(Triggered):
 
 def _cut_from_leader(store: str, members: RegionMembers) -> RaftRule:
     """Return a rule that loses a region's messages between its leader and a store."""
-    return RaftRule(next(_SIDE_RULES), "lose", ((members.leader, store), (store, members.leader)), members.region)
+    return RaftRule(next(SIDE_RULES), "lose", ((members.leader, store), (store, members.leader)), members.region)
 
 
 class TriggeredKill(Triggered):
@@ -232,6 +230,25 @@ class TriggeredPause(Triggered):
         return [Paused(store)]
 
 
+class TriggeredSlowDisk(Triggered):
+    """A store's disk is slow when the held messages arrive, so that clients meet it in the middle of a change."""
+
+    kind = RAFT_SLOW_DISK
+    needs = (RELAY_RAFT, "slow_disk")
+    first_percent = 25
+    lasts_ms = (3_000,)
+    IOPS: Final = 40  # each step of a change takes long, and the store still serves
+
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw a plan for the receiver. In most of them, a snapshot replaces the data of a follower that lags."""
+        plan = {**super().draw(stream, topology), "links": ["*>receiver"], "store": "receiver"}
+        return {**plan, "when": "snapshot", "lagging": True} if stream.chance(2, 3) else plan
+
+    def effects(self, store: str, topology: Topology) -> list[Effect]:  # noqa: ARG002
+        """Return the effect that slows the store's disk."""
+        return [Slowed(store, self.IOPS)]
+
+
 TRIGGERED: Final = (
     TriggeredHold(),
     TriggeredHandOver(),
@@ -240,4 +257,5 @@ TRIGGERED: Final = (
     TriggeredPartition(),
     TriggeredPowerLoss(),
     TriggeredPause(),
+    TriggeredSlowDisk(),
 )

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Any, ClassVar, Final, NamedTuple, cast
@@ -17,7 +18,7 @@ import msgspec
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.faults import Aims
 from quorumquake.cluster.api.raft import MESSAGE_NAMES, RaftMessages, RaftRule, RaftSighting, RegionMembers
-from quorumquake.harness.config.option_types import NAMES, choice, whole_number
+from quorumquake.harness.config.option_types import FLAG, NAMES, choice, whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.churn import attempt, has_border, spare_border
@@ -29,6 +30,7 @@ from quorumquake.nemesis.targets import FaultParams, complete_key
 
 ENDS: Final = ("sender", "receiver")  # of the triggering message
 POLL_S: Final = 0.01
+SIDE_RULES: Final = itertools.count(-1, -1)  # the ids of a fault's further rules; the ids of faults are positive
 
 # The messages that an order to PD brings about. For all others, the fault only waits.
 OF_BORDERS: Final = ("split", "prepare-merge", "commit-merge")
@@ -75,6 +77,7 @@ class Triggered(RaftFault, InstantFault):
         Parameter("hold_ms", whole_number(0, LONGEST_MS), default=0),
         Parameter("for_ms", whole_number(0, LONGEST_MS), default=0),
         Parameter("messages", NAMES),
+        Parameter("lagging", FLAG),
     )
     first_percent: ClassVar[int]
     every_ns: ClassVar = 60 * SECOND  # four kinds take a store away, so one of them strikes every 15 s
@@ -90,7 +93,7 @@ class Triggered(RaftFault, InstantFault):
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw a key, the triggering message, the links to hold, the store to strike, and the two times."""
         moves = _OF_MOVES if topology.has_spare_store else ()
-        return {
+        plan = {
             "key": stream.below(max(1, topology.keys)),
             "when": stream.choice((*OF_BORDERS, *moves, "vote-response")),
             "links": list(stream.choice(_DRAWN_LINKS)),
@@ -98,6 +101,7 @@ class Triggered(RaftFault, InstantFault):
             "hold_ms": stream.choice(self.holds_ms),
             "for_ms": topology.scaled(stream.choice(self.lasts_ms)),
         }
+        return {**plan, "lagging": True} if plan["when"] == "snapshot" and stream.chance(1, 2) else plan
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's values. The ends of its links may be those of the triggering message."""
@@ -115,7 +119,10 @@ class Triggered(RaftFault, InstantFault):
     async def prepared(self, plan: FaultParams, situation: Situation) -> AsyncIterator[RegionMembers]:
         """Keep in force what must precede the triggering message; yield the region to watch, with id 0 for any."""
         members = members_at(plan, situation)
-        yield members._replace(region=0) if plan["when"] in OF_BORDERS else members  # a split changes the key's region
+        link = (members.leader, members.followers[0])
+        no_entries = RaftRule(next(SIDE_RULES), "lose", (link,), members.region, ("append",))
+        async with ruling(no_entries, situation) if plan.get("lagging") else contextlib.nullcontext():
+            yield members._replace(region=0) if plan["when"] in OF_BORDERS else members  # a split changes the region
 
     def strike_store(self, strike: Strike, situation: Situation) -> AbstractAsyncContextManager[Evidence]:
         """Return a context in which the fault is in force on a store, and which has the evidence of that."""
@@ -178,6 +185,9 @@ async def _await_trigger(relay: RaftMessages, rule: RaftRule, watch_s: float, si
 @contextlib.asynccontextmanager
 async def _provoking(plan: FaultParams, situation: Situation, follower: str) -> AsyncIterator[None]:
     """While the block runs, let PD change the region of the plan's key so that the triggering message is sent."""
+    if plan.get("lagging") and plan["when"] == "snapshot":  # the leader sends it when it has cut its log
+        yield
+        return
     orders = asyncio.create_task(_provoke(plan["when"], situation.keys, plan["key"], follower, situation.faults))
     try:
         yield

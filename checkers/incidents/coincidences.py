@@ -59,6 +59,7 @@ _SENTENCES: Final = {
     "raft-partition": "{nodes} {was} cut off from the stores {span}, while Raft messages were held",
     "raft-power-loss": "{nodes} lost power {span}, while Raft messages were held",
     "raft-pause": "{nodes} {was} paused {span}, while Raft messages were held",
+    "raft-slow-disk": "{nodes} had a slow disk {span}, when held Raft messages arrived",
     "raft-restart": "{nodes} restarted {span}, while another follower asked for votes",
     "lost-commit": "The connections of the clients broke {when}, before a commit reached the server",
     "lost-reply": "The connections of the clients broke {when}, before the reply to a commit arrived",

@@ -57,6 +57,7 @@ class RunNeeds(NamedTuple):
         store_faults: faults will take stores away.
         seed: the seed from which ``--vary-settings`` draws; None without that option.
         churn: replicas will move all the time.
+        raft_faults: single Raft messages will be lost or late.
     """
 
     stale_reads: bool = False
@@ -64,6 +65,7 @@ class RunNeeds(NamedTuple):
     store_faults: bool = False
     seed: int | None = None
     churn: bool = False
+    raft_faults: bool = False
 
 
 class StoreSetup:
@@ -135,9 +137,8 @@ class StoreSetup:
             return []
         given = laid_over(self._given, {"storage": self._chosen.get("storage", {})})
         unsafe = too_new_for(self.version)
-        return as_lines(
-            {key: each for key, each in draw_settings(self._needs.seed, given).items() if key not in unsafe}
-        )
+        drawn = draw_settings(self._needs.seed, given, varies_log=self._options.deep and self._needs.raft_faults)
+        return as_lines({key: each for key, each in drawn.items() if key not in unsafe})
 
     def added(self) -> list[str]:
         """Return the lines of TOML that are added to the user's file."""

@@ -35,20 +35,27 @@ CHOICES: Final[Mapping[str, tuple[bool | int | str, ...]]] = {
     "raftstore.apply-pool-size": (1, 2),
     "raftstore.store-io-pool-size": (0, 1, 2),
 }
+# Only for deep runs with faults of Raft messages. With their usual short log, a replica that lags catches up by a
+# snapshot, and never applies a split or a merge late.
+LOG_LIMIT: Final = "raftstore.raft-log-gc-count-limit"
+SHORT_LOG: Final = 30
+LONG_LOG: Final = 10_000
+_OF_THE_LOG: Final = {LOG_LIMIT: (SHORT_LOG, SHORT_LOG, LONG_LOG), "raftstore.merge-max-log-gap": (8, 25)}
 # Before v8.5.2, a leader that is deposed can panic with this setting (tikv#17868). In v8.1 it is off by default.
 SAFE_SINCE: Final[Mapping[str, Release]] = {"raftstore.max-apply-unpersisted-log-limit": (8, 5, 2)}
 
 
-def draw_settings(seed: int, given: Table) -> dict[str, Any]:
+def draw_settings(seed: int, given: Table, *, varies_log: bool = False) -> dict[str, Any]:
     """Return a random value, by dotted key, for each variable TiKV setting that ``given`` does not set.
 
-    ``given`` is the user's configuration, including the API version.
+    ``given`` is the user's configuration, including the API version. ``varies_log`` adds the limits of Raft's log.
     """
     streams = Streams(seed).below("settings")
-    keys = [key for key in CHOICES if value_at(given, key) is None]
+    choices = {**CHOICES, **_OF_THE_LOG} if varies_log else CHOICES
+    keys = [key for key in choices if value_at(given, key) is None]
     if refuses_titan(given):
         keys = [key for key in keys if ".titan." not in key]
-    return {key: streams(key).choice(CHOICES[key]) for key in keys}
+    return {key: streams(key).choice(choices[key]) for key in keys}
 
 
 def refuses_titan(settings: Table) -> bool:

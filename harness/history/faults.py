@@ -17,7 +17,8 @@ from quorumquake.harness.history.request_notes import Note, afterwards_in, reque
 
 EXCEEDS_ASSUMPTIONS = frozenset({"clock-step", "stale-lease"})  # kinds that the system does not promise to survive
 FULL_DISK = ("disk-full",)  # the kinds that fill a disk, those under which writes hang or fail, and all of disks
-BAD_DISK = ("disk-stall", "disk-slow", *FULL_DISK)
+RAFT_SLOW_DISK = "raft-slow-disk"
+BAD_DISK = ("disk-stall", "disk-slow", RAFT_SLOW_DISK, *FULL_DISK)
 RAFT_POWER_LOSS = "raft-power-loss"
 OF_DISKS = ("power-loss", "store-power-loss", RAFT_POWER_LOSS, *BAD_DISK)
 FAILPOINT_PANIC = "failpoint-panic"

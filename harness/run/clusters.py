@@ -187,6 +187,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
         store_faults=takes_stores_away(options.nemesis),
         seed=options.seed if options.vary_settings else None,
         churn=CHURN in options.nemesis,
+        raft_faults=RAFT in options.nemesis,
     )
 
 

@@ -43,7 +43,8 @@ class Stage:
         self.steps.append("watch" if rule.after else rule.action)
 
     async def raft_tally(self, rule):
-        return self.tally if "merge" in self.steps or rule.after in ("pre-vote", "heartbeat-response") else RaftTally()
+        needs_no_order = rule.after in ("pre-vote", "heartbeat-response", "snapshot")
+        return self.tally if "merge" in self.steps or needs_no_order else RaftTally()
 
     async def remove_raft_rule(self, rule):
         if rule in self.rules:
@@ -130,6 +131,12 @@ def test_the_election_of_another_fault_restarts_no_store():
     assert not stage.rules
 
 
+def test_a_follower_lags_until_its_snapshot_arrives_on_a_slow_disk():
+    stage = Stage()
+    assert stage.perform("raft-slow-disk", when="snapshot", lagging=True, store="receiver")[1].verified
+    assert stage.steps == ["lose", "watch", "slowed kv3", "release", "undo", "end lose"]
+
+
 def test_the_disk_stalls_before_the_change_is_ordered():
     stage = Stage()
     stage.perform("raft-power-loss", stall_ms=1)
@@ -174,7 +181,7 @@ def test_a_restart_is_drawn_only_where_it_can_elect_a_leader_inside_a_lease(tick
 
 def test_no_move_is_awaited_without_a_spare_store():
     assert "snapshot" in {fault.plan.get("when") for fault in drawn(900)}
-    assert "snapshot" not in {fault.plan.get("when") for fault in drawn(900, replicas=4)}
+    assert all(fault.plan.get("lagging") for fault in drawn(900, replicas=4) if fault.plan.get("when") == "snapshot")
 
 
 def test_roles_become_stores_and_a_rule_without_a_message_does_not_count():

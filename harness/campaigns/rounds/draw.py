@@ -1,7 +1,8 @@
 """Draws the rounds of a search on real servers, and chooses their length.
 
 A round has few faults, and mostly one way to lock, to commit and to read, because one can repair what another broke
-("swarm testing"). Half of the rounds are variants of earlier rounds that reached rare states.
+("swarm testing"). Half of these rounds are variants of earlier rounds that reached rare states. Between them come
+the rounds of ``focus.py`` and of ``of_programs.py``.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ from statistics import median
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
+from quorumquake.harness.campaigns.rounds import focus
+from quorumquake.harness.campaigns.rounds.focus import FOCUSES, Choices
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, SearchTally
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.option_types import MIXED
@@ -22,8 +25,6 @@ from quorumquake.harness.run.asked import read_asked_run
 from quorumquake.nemesis.registry import CHURN, FAILPOINTS, NEMESES, RAFT
 from quorumquake.workloads.parts.hot_account import HOT_NEEDS, LONG_RUN
 from quorumquake.workloads.parts.registry import traits_of, workload_class
-
-Choices = Mapping[str, Sequence[Any]]  # the values of each option; a repeated value is drawn more often
 
 # The workloads whose checkers judge every read. The bank sees the most kinds of harm.
 WORKLOADS: Final = by_weight({"bank": 4, "register": 2, "scans": 2, "append": 1})
@@ -67,6 +68,9 @@ _NOT_USUAL: Final = (FAILPOINTS, "power-loss", "zone-loss")
 _PROGRAMS_EVERY: Final = 6  # rounds; about that share of TiKV's past bugs needed only the transactional API
 _FIT_PROGRAMS: Final = {*SERVERS, "client-anomalies", "known"}  # any other option asks for a workload
 
+_FOCUS_EVERY: Final = 3  # rounds
+_SHAPE_CLUSTERS: Final = {*OF_CLUSTERS, "pd", "kv", "kv-config", "pd-config"}  # a focus needs its own tick and replicas
+
 _FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round
 _FRESH_ONE_IN: Final = 2  # later rounds are drawn anew, so that the search does not stay near its first rounds
 _CHANGED_ONE_IN: Final = 4  # options of a variant are drawn anew; few, so that it reaches the states of its parent
@@ -101,7 +105,7 @@ def next_length_s(rounds: Sequence[Round]) -> int:
 
 
 def draw_recipe(tally: SearchTally, number: int, nemeses: Sequence[str]) -> Recipe:
-    """Draw a round: a new one, a variant of a round that reached rare states, or a round of programs.
+    """Draw a round: a new one, a variant of a round that reached rare states, a focused one, or one of programs.
 
     Args:
         tally: the search so far. The options that its user gave are not drawn.
@@ -109,8 +113,11 @@ def draw_recipe(tally: SearchTally, number: int, nemeses: Sequence[str]) -> Reci
         nemeses: the nemeses to draw from.
     """
     stream = Streams(tally.seed)("round", number)
-    if number % _PROGRAMS_EVERY == _PROGRAMS_EVERY // 2 and not tally.workload and set(tally.given) <= _FIT_PROGRAMS:
-        return Recipe(PROGRAMS, stream.below(2**32))
+    if not tally.workload and set(tally.given) <= _FIT_PROGRAMS:
+        if number % _PROGRAMS_EVERY == _PROGRAMS_EVERY // 2:
+            return Recipe(PROGRAMS, stream.below(2**32))
+        if number % _FOCUS_EVERY == 1 and (kinds := _possible_focuses(tally.given, nemeses)):
+            return _draw_focused(stream, kinds[(tally.seed + number // _FOCUS_EVERY) % len(kinds)], tally.given)
     parent = _draw_parent(stream, tally.rounds)
     lacking = _beyond_driver(tally.given)
     workloads = [name for name in WORKLOADS if name not in lacking]
@@ -132,9 +139,32 @@ def draw_recipe(tally: SearchTally, number: int, nemeses: Sequence[str]) -> Reci
     return Recipe(workload, seed, drawn_nemeses, options, workload_options)
 
 
+def _possible_focuses(given: Mapping[str, Any], nemeses: Sequence[str]) -> list[str]:
+    """Return the kinds of faults on which a round can focus, with the user's options and the available nemeses."""
+    if not _SHAPE_CLUSTERS.isdisjoint(given) or "safe-ts" in _too_new_modes(given):
+        return []
+    return [kind for kind, each in FOCUSES.items() if {*each.nemeses, *each.needs} <= set(nemeses)]
+
+
+def _too_new_modes(given: Mapping[str, Any]) -> list[str]:
+    """Return the ways to commit and to read that the searched release of TiKV lacks."""
+    version = given.get("version", SERVERS["version"].default)
+    return [mode for mode, since in MODES_SINCE.items() if is_older(version, since)]
+
+
+def _draw_focused(stream: Stream, kind: str, given: Mapping[str, Any]) -> Recipe:
+    """Draw a round that repeats one kind of fault."""
+    chosen = FOCUSES[kind]
+    choices = {**_open_options(focus.WORKLOAD, given, ()), **focus.LOAD, **chosen.options}
+    del choices["staleness"]
+    options = _draw_values(stream, choices, {})
+    return Recipe(focus.WORKLOAD, chosen.draw_seed(stream), chosen.nemeses, options, focus.WORKLOAD_OPTIONS, kind)
+
+
 def _draw_parent(stream: Stream, rounds: Sequence[Round]) -> Recipe | None:
     """Draw the recipe to vary, or None for a fresh round. A round weighs more with each rare state that it reached."""
-    judged = [each for each in rounds if each.has_verdict]  # the variants of other rounds would often prove nothing
+    # The variants of a round without a verdict would often prove nothing. Each focus comes again in its turn.
+    judged = [each for each in rounds if each.has_verdict and not each.recipe.focus]
     if len(judged) < _FRESH_ROUNDS or stream.chance(1, _FRESH_ONE_IN):
         return None
     seen = Counter(state for each in judged for state in states_of(each))
@@ -179,8 +209,7 @@ def _open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any
     if given.get("commit") == "pipelined":  # it decides how transactions lock, and TiCDC does not support it
         choices.pop("locks", None)
         choices.pop("change-feed", None)
-    version = given.get("version", SERVERS["version"].default)
-    impossible = [*lacking, *(mode for mode, since in MODES_SINCE.items() if is_older(version, since))]
+    impossible = [*lacking, *_too_new_modes(given)]
     if traits.reach_ms or "stale" in traits.own_modes:  # the workload chooses its own timestamps
         impossible.append("safe-ts")
     return {

@@ -22,6 +22,7 @@ from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
 from quorumquake.harness.campaigns.rounds.findings import failure_symptom, symptoms_of, why_no_data
+from quorumquake.harness.campaigns.rounds.focus import focused_spec
 from quorumquake.harness.campaigns.rounds.of_programs import fuzz_for_round, symptoms_of_programs
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, Symptom
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
@@ -34,7 +35,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.run_folder import SCENARIO
 from quorumquake.harness.run.clusters import offer_of, settings_of
-from quorumquake.harness.run.plan import plan_run, spec_of
+from quorumquake.harness.run.plan import Plan, plan_run, spec_of
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
 from quorumquake.nemesis.registry import ALL, expand, names_of, select, why_unavailable
@@ -97,6 +98,12 @@ def round_spec(order: RoundOrder) -> RunSpec:
     return dataclasses.replace(spec, named=named, accepted=order.accepted)
 
 
+def plan_round(order: RoundOrder, out: str) -> Plan:
+    """Plan the run of a round, which will record below the folder ``out``."""
+    plan = plan_run(dataclasses.replace(round_spec(order), out=out))
+    return plan_run(focused_spec(plan, order.recipe.focus)) if order.recipe.focus else plan
+
+
 def survey_engine(sample: RoundOrder) -> EngineSurvey:
     """Plan a sample round without starting it, and find out which nemeses this machine's Docker engine supports.
 
@@ -155,7 +162,7 @@ def _run_workload(order: RoundOrder, scratch: str) -> Round:
     stopwatch = _Stopwatch()
     scenario = None
     try:
-        plan = plan_run(dataclasses.replace(round_spec(order), out=scratch))
+        plan = plan_round(order, scratch)
         plan = msgspec.structs.replace(
             plan, why_keep_no_data=lambda results: why_no_data(symptoms_of(results), order.earlier_groups)
         )

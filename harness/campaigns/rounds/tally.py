@@ -28,6 +28,7 @@ class Recipe(msgspec.Struct, frozen=True):
         seed: the seed of the run. It decides the settings of the stores, and the times and triggers of the faults.
         options: the drawn options of ``quorumquake run``, as a user would write them.
         workload_options: the drawn options of the workload.
+        focus: the only kind of Raft fault in a focused round; otherwise empty.
     """
 
     workload: str
@@ -35,10 +36,11 @@ class Recipe(msgspec.Struct, frozen=True):
     nemeses: tuple[str, ...] = ()
     options: dict[str, Any] = {}
     workload_options: dict[str, Any] = {}
+    focus: str = ""
 
     def choices(self) -> list[str]:
         """Return the drawn options as phrases, such as ``--commit async`` and ``accounts=40``."""
-        phrases = []
+        phrases = [f"(only {self.focus})"] if self.focus else []
         for name, value in self.options.items():
             if isinstance(value, bool):
                 phrases.append(f"--{name}" if value else f"no --{name}")

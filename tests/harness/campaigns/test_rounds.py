@@ -20,6 +20,7 @@ from quorumquake.harness.campaigns.rounds.one_round import (
     RoundOrder,
     RoundResult,
     fault_state,
+    plan_round,
     round_spec,
     summarise_run,
 )
@@ -42,6 +43,7 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.steps import Program, Step, StepOutcome, Trace
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.run.clusters import settings_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.reports.fuzz import FuzzFinding, FuzzResult
@@ -57,9 +59,9 @@ def no_signal(monkeypatch):
 
 
 def recipes(tally, nemeses=POOL, number=400):
-    """The first rounds that have a workload."""
-    drawn = (draw_recipe(tally, each, nemeses) for each in range(2 * number))
-    return [each for each in drawn if each.workload != "fuzz"][:number]
+    """The first rounds that have a workload and no focus."""
+    drawn = (draw_recipe(tally, each, nemeses) for each in range(3 * number))
+    return [each for each in drawn if each.workload != "fuzz" and not each.focus][:number]
 
 
 @pytest.mark.parametrize(
@@ -69,6 +71,33 @@ def recipes(tally, nemeses=POOL, number=400):
 def test_some_rounds_run_programs_unless_the_user_has_chosen_the_load(workload, given, rounds):
     drawn = [draw_recipe(SearchTally(1, workload, given), each, POOL).workload for each in range(1, 13)]
     assert drawn.count("fuzz") == rounds
+
+
+def focused(given, nemeses=None):
+    drawn = (draw_recipe(SearchTally(1, None, given), each, nemeses or usual_nemeses()) for each in range(1, 16))
+    return {each.focus: each for each in drawn if each.focus}
+
+
+def test_each_focus_comes_in_turn_and_repeats_only_its_kind(tmp_path, monkeypatch):
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    with without_engine(lambda _: None):
+        plans = {
+            kind: plan_round(RoundOrder(1, recipe, 90, {"client": "client-go"}), str(tmp_path))
+            for kind, recipe in focused({}).items()
+        }
+    assert len(plans) == 5
+    for kind, plan in plans.items():
+        kinds = Counter(fault.kind for fault in plan.schedule.faults if fault.kind != "requests")
+        assert list(kinds) == [kind]
+        assert kinds[kind] >= 3
+    assert "raftstore.raft-log-gc-count-limit = 10000" in settings_of(plans["raft-power-loss"].spec)
+    assert "raftstore.raft-log-gc-count-limit = 30" in settings_of(plans["raft-slow-disk"].spec)
+
+
+def test_no_round_has_a_focus_that_the_cluster_cannot_have():
+    assert set(focused({}, ["raft"])) == {"raft-hand-over", "raft-kill"}
+    assert not focused({"tick-ms": 200})
+    assert not focused({"version": "v5.0.6"})
 
 
 def test_a_round_of_programs_reports_what_tikv_did_and_how_to_repeat_it(tmp_path):
@@ -222,10 +251,10 @@ def searched(folder, machines, typed, tally=None):
 
 
 def test_a_search_names_what_a_bug_needs_and_keeps_ten_folders(tmp_path):
-    tally = searched(tmp_path, [Scripted(with_bug), Scripted(with_bug)], {"runs": 131})
+    tally = searched(tmp_path, [Scripted(with_bug), Scripted(with_bug)], {"runs": 200})
     summary = summarise_search(tmp_path, tally, (*POOL, "stop"), ExitCode.ANOMALY)
     (finding,) = summary.findings
-    assert (summary.rounds, summary.untested) == (131, ["stop"])
+    assert (summary.rounds, summary.untested) == (200, ["stop"])
     assert [each.trait for each in finding.shared] == ["--commit one-phase", "--nemesis kill"]
     assert len(finding.rounds) > len(finding.folders) == 10
     assert {str(path) for path in tmp_path.iterdir() if path.is_dir()} == set(finding.folders)
