@@ -30,6 +30,7 @@ from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
+from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
 from quorumquake.reports import fault_wording, model_table, wording
 from quorumquake.reports.explorer.embed import build_explorer
@@ -152,7 +153,18 @@ def render_report(
     story = build_story(folder, results, history)
     evidence = show_anomalies(history, results, windows, traces, story.anomaly if story else None)
     names = node_names(spec.get("description"), history)
-    explorer = build_explorer(history, results, threads=threads, leaders=leaders, logs=logs, traces=traces, names=names)
+    requests = RequestTrace(folder) if folder else None
+    explorer = build_explorer(
+        history,
+        results,
+        threads=threads,
+        leaders=leaders,
+        logs=logs,
+        traces=traces,
+        names=names,
+        requests=requests,
+        story=story,
+    )
     involved = evidence[0].ops if evidence else []
     window = window_around(history, involved, seen.longest_outage)
     timed = bool(seen.operations and seen.duration_ns)  # some formats record no times
