@@ -116,6 +116,11 @@ class TracedRequest(msgspec.Struct, omit_defaults=True, gc=False):
     dropped_before: int = 0
     answer: StoreAnswer | None = None
 
+    @property
+    def locks_of(self) -> int:
+        """The start_ts of the transaction whose locks it makes, checks or removes."""
+        return self.owner_ts or self.start_ts
+
     def touches(self, key: bytes) -> bool:
         """Return whether it names the key, or asks for a range with it. A scan ends at its region's border, though."""
         if self.type in ("Scan", "RawScan"):

@@ -30,7 +30,7 @@ from quorumquake.reports.story.focus import Focus, earliest_anomaly, find_focus
 from quorumquake.reports.story.model import Step, Story, StoryFault
 from quorumquake.reports.story.names import Names
 from quorumquake.reports.story.read_clues import read_clues
-from quorumquake.reports.story.requests import StoryRequests, ended
+from quorumquake.reports.story.requests import StoryRequests, ended, with_traced_timestamps
 from quorumquake.reports.story.steps import MOST_REQUESTS, request_steps
 from quorumquake.reports.story.versions import KeyVersions
 from quorumquake.reports.wording import describe_anomaly, exits_in, leading_anomaly
@@ -83,14 +83,15 @@ class _Evidence:
 
     def __init__(self, story: Story, anomaly: Anomaly, focus: Focus, folder: RunFolder, history: History) -> None:
         self._story = story
-        self._focus = focus
+        trace = RequestTrace(folder)
+        self._focus = focus = with_traced_timestamps(focus, trace, history)
+        story.transactions = focus.transactions
         self._folder = folder
         self._history = history
         self._logs = NodeLogs.open(folder)
         self._saved = self._read_records()
         owners = [int(ts) for ts in _TIMESTAMP.findall(anomaly.explanation)]
         self._timestamps = {*owners, *(ts for txn in focus.transactions for ts in (txn.start_ts, txn.commit_ts) if ts)}
-        trace = RequestTrace(folder)
         self._requests = StoryRequests(trace, history, focus, owners, [records.key for _, records in self._saved])
         story.missing += trace.gaps()
         if trace and not self._requests.all:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from quorumquake.harness.core.text import duration, instant
+from quorumquake.harness.core.text import instant
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.story.events import Change, RegionEvent
 from quorumquake.reports.story.names import Names
@@ -45,51 +45,66 @@ class Record:
 
 def lock_clues(record: Record) -> Iterator[Clue]:
     """Yield what other transactions did to the locks of the story's writers, and what the stores accepted then."""
-    for start_ts in dict.fromkeys(each.start_ts for each in record.requests.all if each.type == "Prewrite"):
-        yield from _rollback(record, start_ts)
+    requests = record.requests.all
+    for start_ts in dict.fromkeys(each.locks_of for each in requests if each.type in ("Prewrite", "PessimisticLock")):
+        rollbacks = [each for each in requests if each.locks_of == start_ts and rolls_back(each)]
+        # A ResolveLock only carries out a decision, and leaves no record where it finds no lock.
+        decisions = [each for each in rollbacks if each.type != "ResolveLock"]
+        if late := next((clue for each in decisions for clue in _prewrites_after(record, each)), None):
+            yield late
+        elif rollbacks:
+            first = min(decisions or rollbacks, key=lambda each: (_action(each) == "NoAction", ended(each)))
+            yield from _rolled_back_lock(record, first)
         yield from _pushed_commit(record, start_ts)
 
 
-def _rollback(record: Record, start_ts: int) -> Iterator[Clue]:
-    names, requests = record.names, record.requests
-    owner = names.owner(start_ts)
-    prewrites = list(filter(succeeded, requests.of_type("Prewrite", start_ts)))
-    rollbacks = [each for each in requests.all if (each.owner_ts or each.start_ts) == start_ts and rolls_back(each)]
-    if not rollbacks:
-        return
-    # A ResolveLock leaves no record where it finds no lock, and CheckSecondaryLocks only on one of its keys.
-    certain = [each for each in rollbacks if each.type != "ResolveLock"]
-    for rollback in certain:
-        for prewrite in prewrites:
-            if ended(rollback) < ended(prewrite) and _keys_of(rollback) <= set(prewrite.keys):
-                if ended(rollback) > prewrite.sent and _action(rollback) == "TTLExpireRollback":
-                    continue  # it may have rolled back the lock of this very prewrite
-                yield Clue(
-                    f"{_rollback_words(record, rollback, owner)} {duration(ended(prewrite) - ended(rollback))} later, "
-                    f"{names.store(prewrite)} answered {record.title(prewrite)} with success.",
-                    f"The rollback record of {owner} should have made this prewrite fail. The store seems to have "
-                    "ignored or lost that record.",
-                    (rollback, prewrite),
-                )
-                return
-    first = min(certain or rollbacks, key=lambda each: (_action(each) == "NoAction", ended(each)))
-    observed, inferred = _rollback_words(record, first, owner), ""
-    locked = next((each for each in prewrites if _keys_of(first) & set(each.keys) and each.sent < ended(first)), None)
-    if locked and locked.answer:
-        kind = "an async-commit lock" if locked.answer.min_commit_ts else "a lock"
-        observed += f" {names.store(locked)} had given {owner} {kind} on that key at {instant(ended(locked))}."
-        is_forced = "force-sync-commit" in first.modes
-        if _action(first) == "TTLExpireRollback" and locked.answer.min_commit_ts and not is_forced:
-            inferred = (
-                "An async commit is decided by all its prewrites, so CheckTxnStatus must not roll back its expired "
-                "lock. The store seems to have done so."
+def _prewrites_after(record: Record, rollback: TracedRequest) -> Iterator[Clue]:
+    """Yield a clue for each prewrite that a store accepted after this rollback of its key."""
+    found_no_lock = _action(rollback) == "LockNotExistRollback" or rollback.type == "CheckSecondaryLocks"
+    for prewrite in filter(succeeded, record.requests.of_type("Prewrite", rollback.locks_of)):
+        # If the two overlap, the rollback may have removed the lock of this very prewrite, unless it found none.
+        is_later = rollback.sent < ended(prewrite) if found_no_lock else ended(rollback) < prewrite.sent
+        if is_later and _keys_of(rollback) <= set(prewrite.keys):
+            yield Clue(
+                f"{_rollback_words(record, rollback)} Yet at {instant(ended(prewrite))}, "
+                f"{record.names.store(prewrite)} accepted {record.title(prewrite)}.",
+                "The rollback record should have made this prewrite fail. The store seems to have ignored or lost it.",
+                (rollback, prewrite),
             )
-        elif _action(first) == "LockNotExistRollback" or first.type == "CheckSecondaryLocks":
-            yield Clue(observed, cites=(first, locked))
-            if ended(locked) < first.sent and _keys_of(first) <= set(locked.keys):
-                yield from snapshot_clues(record, locked, first)
-            return
-    yield Clue(observed, inferred, (first, locked))
+
+
+def _rolled_back_lock(record: Record, rollback: TracedRequest) -> Iterator[Clue]:
+    """Yield a rollback, with what the stores had said of the lock before."""
+    observed, inferred = _rollback_words(record, rollback), ""
+    sighting = next(_sightings(record, rollback), None)
+    if sighting is None:
+        yield Clue(observed, cites=(rollback,))
+        return
+    witness, is_async = sighting
+    kind = "async-commit lock" if is_async else "lock"
+    observed += f" {record.names.store(witness)} confirmed its {kind} on that key at {instant(ended(witness))}."
+    if _action(rollback) == "TTLExpireRollback" and is_async and "force-sync-commit" not in rollback.modes:
+        inferred = (
+            "An async commit is decided by all its prewrites, so CheckTxnStatus must not roll back its expired lock. "
+            "The store seems to have done so."
+        )
+    yield Clue(observed, inferred, (rollback, witness))
+    if _action(rollback) == "LockNotExistRollback" or rollback.type == "CheckSecondaryLocks":
+        yield from snapshot_clues(record, witness, rollback)
+
+
+def _sightings(record: Record, rollback: TracedRequest) -> Iterator[tuple[TracedRequest, bool]]:
+    """Yield the earlier requests that made or met the lock that was rolled back, and whether it was async."""
+    keys = _keys_of(rollback)
+    for request in record.requests.all:
+        if request.answer is None or request.sent >= ended(rollback):
+            continue
+        is_own_prewrite = request.type == "Prewrite" and request.start_ts == rollback.locks_of
+        if is_own_prewrite and succeeded(request) and keys <= set(request.keys):
+            yield request, bool(request.answer.min_commit_ts)
+        for lock in request.answer.locks:
+            if lock.start_ts == rollback.locks_of and keys == {lock.key} and lock.kind != "PessimisticLock":
+                yield request, lock.is_async
 
 
 def _keys_of(request: TracedRequest) -> set[bytes | None]:
@@ -109,9 +124,9 @@ def rolls_back(request: TracedRequest) -> bool:
     return request.answer.status == "rolled-back" and "Pessimistic" not in request.answer.action
 
 
-def _rollback_words(record: Record, request: TracedRequest, owner: str) -> str:
+def _rollback_words(record: Record, request: TracedRequest) -> str:
     action = f" ({_action(request)})" if _action(request) else ""
-    store = record.names.store(request)
+    store, owner = record.names.store(request), record.names.owner(request.locks_of)
     return f"At {instant(ended(request))}, {store} answered {record.title(request)}: {owner} is rolled back{action}."
 
 

@@ -17,7 +17,7 @@ from quorumquake.checkers.incidents.versions import Key, TracedTxn, TracedVersio
 from quorumquake.checkers.library.blame import CLIENT_DAMAGE, blames_cluster
 from quorumquake.checkers.store.cold_keys import CHANGED, steps_of
 from quorumquake.harness.core.op import FAIL, OK
-from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.history import History
@@ -29,6 +29,7 @@ _TRANSACTIONS: Final = 4  # of one story
 _CONTEXT: Final = 600  # entries before each of them, in which the writers of its versions are searched
 # These name a read and the write that it missed. Cycles and wrong totals often only follow from them.
 _DIRECT: Final = ("lost-update", "stale-read")
+_EXPLANATION: Final = 400  # characters; a longer one is left to the proof
 _COLD_KEY: Final = re.compile(r"cold key \d+")
 
 
@@ -73,7 +74,8 @@ def find_focus(anomaly: Anomaly, results: Results, history: History) -> Focus:
     """Return the transactions of an anomaly and, if one of them missed a write, their roles and the key."""
     if anomaly.name == CHANGED:
         return _cold_key_focus(anomaly, history)
-    general = describe_anomaly(anomaly.name)[1]
+    own = upper_first(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
+    general = describe_anomaly(anomaly.name)[1] if anomaly.cycle or len(own) > _EXPLANATION else own
     positions = [op.position for op in views(history, anomaly.ops[:_TRANSACTIONS]).values()]
     if not positions:
         return Focus(general)
@@ -87,7 +89,8 @@ def find_focus(anomaly: Anomaly, results: Results, history: History) -> Focus:
     if txns[0].absent:
         key = _key_name(history, min(txns[0].absent))
         return Focus(f"{cast[0].label} found no record of {key}, which exists.", cast, key, reader=cast[0])
-    return Focus(general, cast)
+    shared = [key for txn in txns for key, version in txn.reads.items() if version in txns]
+    return Focus(general, cast, _key_name(history, shared[0]) if shared and not anomaly.cycle else "")
 
 
 def _versions_around(positions: Sequence[int], results: Results, history: History) -> TracedVersions:
@@ -119,6 +122,17 @@ def _missed_writes(txns: Sequence[TracedTxn], versions: TracedVersions) -> Itera
         for key, version in reader.reads.items():
             if key not in reader.absent:
                 yield from ((reader, each, key) for each in versions.successors(key, version) if reader.must_see(each))
+        yield from _torn_transfers(reader)
+
+
+def _torn_transfers(reader: TracedTxn) -> Iterator[tuple[TracedTxn, TracedTxn, Key]]:
+    """Yield the transfers that a read saw in only one of their accounts, even if their client died unrecorded."""
+    lines = {key: list(ancestors(key, version)) for key, version in reader.reads.items() if key not in reader.absent}
+    for writer in dict.fromkeys(txn for line in lines.values() for txn in line):
+        for key in writer.money:
+            line = lines.get(key, [])
+            if writer not in line and any(each.outcome == OK and each.end < writer.begin for each in line):
+                yield reader, writer, key
 
 
 def _miss_focus(history: History, reader: TracedTxn, writer: TracedTxn, key: Key) -> Focus:
@@ -128,16 +142,16 @@ def _miss_focus(history: History, reader: TracedTxn, writer: TracedTxn, key: Key
     version = reader.reads[key]
     source = _story_txn(history, version, "wrote the version that was read") if version.begin >= 0 else None
     start = f"{missing.label} read {name} and missed the write of {missed.label}"
-    if key in reader.writes and version is writer.writes[key]:
+    if key in reader.writes and version is writer.writes.get(key):
         sentence = f"{missed.label} and {missing.label} both replaced the same version of {name}."
     elif writer.outcome == OK and reader.fresh and writer.end < reader.begin:
         sentence = f"{start}, which was acknowledged before {missing.label} began."
     elif reader.must_see(writer):
         sentence = f"{start}, whose commit_ts is not above the timestamp of the read."
-    elif writer in reader.reads.values():
-        sentence = f"{start}, although it saw another write of {missed.label}."
-    else:
+    elif key in reader.writes:
         sentence = f"{start}, and then wrote the key itself."
+    else:
+        sentence = f"{start}, although its snapshot includes another write of {missed.label}."
     return Focus(sentence, [missing, missed], name, missing, missed, source)
 
 

@@ -52,6 +52,10 @@ class Names:
         """Return ``T7.start``, ``T7.commit``, or the number."""
         return self._timestamps.get(ts, str(ts))
 
+    def knows(self, start_ts: int) -> bool:
+        """Whether a transaction of the story has this start_ts."""
+        return start_ts in self._labels
+
     def owner(self, start_ts: int) -> str:
         """Return the name of the transaction that has this start_ts."""
         return self._labels.get(start_ts, f"transaction {start_ts}")

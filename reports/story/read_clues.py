@@ -82,7 +82,7 @@ def _read_after_prewrite(record: Record, read: TracedRequest, prewrite: TracedRe
     if prewrite.start_ts > (read.for_update_ts or read.start_ts):  # then the read rightly ignores the write
         return Clue(observed)
     earlier = [each for each in record.requests.all if each.sent < ended(read)]
-    if any(rolls_back(each) and prewrite.start_ts == (each.owner_ts or each.start_ts) for each in earlier):
+    if any(rolls_back(each) and prewrite.start_ts == each.locks_of for each in earlier):
         return Clue(observed)
     inferred = f"{names.store(read)} seems to have lacked a write that the region had acknowledged."
     if "replica-read" in read.modes and read.store != write.store:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Sequence
 from typing import Final
+
+import msgspec
 
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
@@ -12,6 +15,7 @@ from quorumquake.reports.story.focus import Focus
 from quorumquake.reports.story.model import StoryTxn
 from quorumquake.reports.story.names import stored_key_name
 
+_PROBE: Final = "find-safe-replica"  # the job of reads whose answers no operation uses
 _READS: Final = (*READ_TYPES, "PessimisticLock", "RawGet")
 
 
@@ -54,7 +58,7 @@ class StoryRequests:
         self.all = [unique[identity] for identity in sorted(unique)]
         keys = dict.fromkeys([*(key for each in self.all for key in each.keys), *known_keys])
         self.key = next((key for key in keys if stored_key_name(key) == focus.key), None)
-        reads = own[focus.reader] if focus.reader else []
+        reads = [each for each in own[focus.reader] if each.job != _PROBE] if focus.reader else []
         # Each request of a scan begins where the one before ended, so the last one that covers the key has read it.
         self.read = next((each for each in reversed(reads) if self._has_read_key(each)), None)
         writes = [each for each in own[focus.writer] if self.key in each.keys] if focus.writer else []
@@ -68,7 +72,7 @@ class StoryRequests:
 
     def of_type(self, type_: str, start_ts: int) -> list[TracedRequest]:
         """Return the requests of one type about the locks of one transaction, whoever sent them."""
-        return [each for each in self.all if each.type == type_ and (each.owner_ts or each.start_ts) == start_ts]
+        return [each for each in self.all if each.type == type_ and each.locks_of == start_ts]
 
     def _has_read_key(self, request: TracedRequest) -> bool:
         if self.key is None or request.type not in _READS or not request.answer or not request.touches(self.key):
@@ -77,10 +81,22 @@ class StoryRequests:
         return succeeded(request) or (bool(locked and request.answer.found) and self.key not in locked)
 
     def _commits_write(self, request: TracedRequest) -> bool:
-        if not self.prewrite or (request.owner_ts or request.start_ts) != self.prewrite.start_ts:
+        if not self.prewrite or request.locks_of != self.prewrite.start_ts:
             return False
         is_one_phase = request.type == "Prewrite" and request.answer and request.answer.commit_ts
         return succeeded(request) and self.key in request.keys and bool(request.commit_ts or is_one_phase)
+
+
+def with_traced_timestamps(focus: Focus, trace: RequestTrace, history: History) -> Focus:
+    """Give the writer the start_ts of its last prewrite, if its client died before the history could record it."""
+    old = focus.writer
+    if old is None or old.start_ts:
+        return focus
+    timestamps = [each.start_ts for each in _sent_by(old, trace, history) if each.type == "Prewrite"]
+    new = msgspec.structs.replace(old, start_ts=max(timestamps, default=None))
+    return dataclasses.replace(
+        focus, writer=new, transactions=[new if txn == old else txn for txn in focus.transactions]
+    )
 
 
 def _sent_by(txn: StoryTxn, trace: RequestTrace, history: History) -> list[TracedRequest]:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.harness.core.text import duration
-from quorumquake.harness.history.traced_request import READ_TYPES, TracedRequest
+from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.story.model import Step
 from quorumquake.reports.story.names import Names, stored_key_name
 from quorumquake.reports.story.requests import StoryRequests, succeeded
@@ -25,12 +25,12 @@ _FAULTS: Final = {
 
 
 def request_steps(requests: StoryRequests, cited: Sequence[TracedRequest], names: Names) -> list[Step]:
-    """Return a step for each request. Central are those that the clues cite, and the successful ones on the key."""
+    """Return a step for each request. Central are those that the clues cite, and the read and the writes of the key."""
     central = [each for each in (*cited, requests.read, requests.prewrite, requests.commit) if each]
     for request in requests.on_key():
-        is_own_success = succeeded(request) and not request.owner_ts and request.type not in READ_TYPES
+        may_have_locked = request.type == "Prewrite" and (succeeded(request) or not request.answer)
         is_repeat = any((each.type, each.start_ts) == (request.type, request.start_ts) for each in central)
-        if len(central) < _CENTRAL and (requests.read is None or (is_own_success and not is_repeat)):
+        if len(central) < _CENTRAL and (requests.read is None or (may_have_locked and not is_repeat)):
             central.append(request)
     return [
         Step(
@@ -38,7 +38,7 @@ def request_steps(requests: StoryRequests, cited: Sequence[TracedRequest], names
             names.sender(request),
             _request_words(request, requests.key, names),
             f"{names.store(request)}, region {request.region}",
-            _answer_words(request, names),
+            _answer_words(request, requests.key, names),
             injected_words(request),
             is_central=request in central,
         )
@@ -54,8 +54,8 @@ def injected_words(request: TracedRequest) -> str:
 
 def request_title(request: TracedRequest, key: bytes | None) -> str:
     """Return the type and the first keys, beginning with ``key``: ``Prewrite of account 7``."""
-    keys = sorted(request.keys, key=lambda each: each != key)[:_KEYS]
-    named = ", ".join(stored_key_name(each) + (" (primary)" if each == request.primary else "") for each in keys)
+    keys = sorted(request.keys, key=lambda each: each != key)[: _KEYS if len(request.keys) == _KEYS else 1]
+    named = " and ".join(stored_key_name(each) + (" (primary)" if each == request.primary else "") for each in keys)
     more = len(request.keys) + request.more_keys - len(keys)
     return request.type + (f" of {named}" if named else "") + (f" and {more} more" if named and more else "")
 
@@ -70,17 +70,18 @@ def _request_words(request: TracedRequest, key: bytes | None, names: Names) -> s
         words.append(f"for_update_ts {names.timestamp(request.for_update_ts)}")
     if request.commit_ts:
         words.append(f"commit_ts {names.timestamp(request.commit_ts)}")
-    words += [f"ignores the lock of {names.owner(ts)}" for ts in request.ignored_locks[:_KEYS]]
+    words += [f"ignores the lock of {names.owner(ts)}" for ts in request.ignored_locks if names.knows(ts)]
     return ", ".join(words)
 
 
-def _answer_words(request: TracedRequest, names: Names) -> str:
+def _answer_words(request: TracedRequest, key: bytes | None, names: Names) -> str:
     answer = request.answer
     if answer is None:
         return "none recorded"
     words = [answer.error, answer.detail, answer.action, answer.status]
     if not request.owner_ts:
-        words += [f"lock of {names.owner(lock.start_ts)}" for lock in answer.locks[:_KEYS]]
+        locks = sorted(answer.locks, key=lambda lock: lock.key != key)[:1]
+        words += [f"{stored_key_name(lock.key or b'?')} by {names.owner(lock.start_ts)}" for lock in locks]
     timestamps = {"min_commit_ts": answer.min_commit_ts, "commit_ts": answer.commit_ts, "safe_ts": answer.safe_ts}
     given = [f"{name} {names.timestamp(ts)}" for name, ts in timestamps.items() if ts]
     outcome = ", ".join(filter(None, words)) or "ok"

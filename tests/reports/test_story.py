@@ -7,6 +7,7 @@ from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Region, ReplicaRecords, WriteRecord
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.history.traced_request import MetLock
 from quorumquake.reports.html import render_report
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.story import build
@@ -169,3 +170,14 @@ def test_report_and_terminal_lead_with_the_faults_that_touched_it(finding):
     assert "was due" in first_screen
     assert "kv9 was killed" in folded
     assert "&lt;b&gt;conflict of 92000" in folded
+
+
+def test_a_wrong_total_leads_to_the_transfer_whose_client_died(finding):
+    time, order, op = finding.bank.entries[3]
+    finding.bank.entries[3] = (time, order, op.replace(type="info", value=finding.bank.entries[2][2].value))
+    finding.anomalies = [Anomaly("wrong-total", [3], "A read saw 201.", rules_out=["snapshot-isolation"])]
+    met = request("Get", 320, {"error": "Locked", "locks": (MetLock(START_TS, KEY, kind="Put", is_async=True),)})
+    story = finding.story(msgspec.structs.replace(ASYNC, answer=None), met, check(350, "TTLExpireRollback"))
+    assert story.title == "Wrong total: account 0"
+    assert [(txn.label, txn.start_ts) for txn in story.transactions] == [("T3", READ_TS), ("T2", START_TS)]
+    assert "must not roll back" in story.inferred[0]
