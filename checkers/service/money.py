@@ -12,7 +12,6 @@ from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 import numpy as np
-from scipy.optimize import Bounds, LinearConstraint, milp
 
 from quorumquake.checkers.invariants import Finding, Undecided
 from quorumquake.checkers.service.outcomes import (
@@ -240,6 +239,8 @@ def _solve(left: Mapping[str, int], guesses: Sequence[_Guess]) -> list[_Guess] |
         groups.setdefault((value["from"], value["to"], value["amount"], *guess[1:]), []).append(guess)
     if not groups:
         return None
+    from scipy.optimize import Bounds, LinearConstraint, milp  # noqa: PLC0415 (it would cost every run a second)
+
     place = {account: number for number, account in enumerate(left)}
     effects = np.zeros((len(left), len(groups)))
     for column, (source, target, amount, sign, *_) in enumerate(groups):
