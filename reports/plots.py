@@ -7,6 +7,7 @@ Its text stays text. Quantiles and samples bound what is drawn, whatever the len
 from __future__ import annotations
 
 import io
+import os
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import pairwise
@@ -23,6 +24,8 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND, merge_spans
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports.leaders import Term
 from quorumquake.reports.statistics import Balances, Frame, Series
+
+NO_FIGURES: Final = "QUORUMQUAKE_NO_FIGURES"  # for reports that are rarely read; `quorumquake report` can add them
 
 INK, MUTED, GRID, OKAY, FAILED, UNSURE, BAND, WRONG = (f"#0f1e0{digit}" for digit in range(8))
 _VARIABLES: Final = {
@@ -94,6 +97,8 @@ def figure_of(name: str, title: str, heights: Sequence[float], draw: Callable[..
 
     ``title`` is for those who cannot see it. ``draw`` takes the axes from the top; ``heights`` are theirs, in inches.
     """
+    if os.environ.get(NO_FIGURES):
+        return Markup("<p>This figure is left out, because {} was set.</p>").format(NO_FIGURES)
     import matplotlib as mpl  # noqa: PLC0415 (slow to import; only a report needs it)
     from matplotlib.figure import Figure  # noqa: PLC0415
 

@@ -1,6 +1,7 @@
 """Whole runs for tests: recorded and judged as on the command line, without the report. And clusters to run them on."""
 
 import gc
+import os
 import shutil
 import signal
 
@@ -14,6 +15,7 @@ from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge_run
 from quorumquake.harness.system.signals import STOPPING
+from quorumquake.reports.plots import NO_FIGURES
 
 pytest_plugins = [
     "tests.support.needs",
@@ -25,6 +27,7 @@ pytest_plugins = [
 
 # Shells start background jobs with SIGINT ignored, and the programs that the tests interrupt would inherit this.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+gc.set_threshold(10_000)  # new objects between two collections; most of them are freed without one
 
 
 SERVERS = {
@@ -53,6 +56,13 @@ def pytest_collection_finish():
     """Keep the garbage collector away from the thousands of tests and modules, which slow down each collection."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    """Draw figures only in the tests of reports and in marked ones, because they take a third of a short run."""
+    draws = item.nodeid.startswith("tests/reports/") or item.get_closest_marker("figures")
+    os.environ[NO_FIGURES] = "" if draws else "1"
 
 
 @pytest.fixture(autouse=True)

@@ -34,6 +34,7 @@ def names_of(results):
 @pytest.mark.parametrize(
     "run", [pytest.param(run, marks=() if run.endswith("-seed1") else pytest.mark.long) for run in RUNS]
 )
+@pytest.mark.figures
 def test_a_run_folder_opens_whole(run, files):
     folder = files / run
     before = json.loads((folder / "results.json").read_text())

@@ -40,6 +40,7 @@ SMALL = {
         ("bench_transactions", ["--invalid", "200"]),
     ],
 )
+@pytest.mark.figures
 def test_a_benchmark_gets_the_right_verdict(name, arguments):
     command = [sys.executable, str(BENCHMARKS / f"{name}.py"), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -195,6 +195,7 @@ def test_upgrades_and_faults_of_users_are_counted_in_words(ended, monkeypatch):
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_all_promises_hold(tmp_path):
     code, rows, _ = guarantees(tmp_path, "--seed", "0", "--time-limit", "30")
     others = {row["reason"] for name, row in rows.items() if row["verdict"] != "holds" and name != "placement"}

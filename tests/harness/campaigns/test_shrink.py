@@ -72,6 +72,7 @@ def test_a_run_without_the_anomaly_cannot_shrink():
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_the_report_of_a_short_run_tells_its_story(tmp_path, capsys):
     run = ["run", "append", "--seed", "1", "--time-limit", "5", "--bug", "async-lock-skipped", "--commit", "async"]
     assert invoke([*run, "--out", str(tmp_path)]) == ExitCode.ANOMALY

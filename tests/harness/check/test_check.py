@@ -317,6 +317,7 @@ def test_total_sets_the_expected_total(check, tmp_path):
 # Reports of histories.
 
 
+@pytest.mark.figures
 def test_every_history_can_have_a_report(capsys, tmp_path):
     jepsen = tmp_path / "jepsen"
     jepsen.mkdir()

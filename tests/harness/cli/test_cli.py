@@ -171,6 +171,7 @@ def test_a_replay_gives_the_same_history(qq, finished_run, tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_writing_a_report_again_gives_the_same_file(qq, finished_run):
     report = finished_run / "report.html"
     assert qq("report", str(finished_run)).returncode == 0  # another test may have judged the run again since
@@ -269,6 +270,7 @@ def interrupt(folder, options, after_bytes):
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_an_interrupted_run_is_judged(tmp_path):
     code, stdout, history = interrupt(tmp_path, ["--format", "json"], 200_000)
     assert code == ExitCode.INTERRUPTED

@@ -58,8 +58,10 @@ def test_a_small_check_explains_its_anomalies_without_scipy(tmp_path):
 
 
 @pytest.mark.long
-def test_the_check_of_a_run_imports_no_cluster_and_no_client(tmp_path):
-    imported_by("run", "bank", "--seed", "1", "--nemesis", "none", "--time-limit", "3", "--out", str(tmp_path))
+def test_a_run_without_figures_and_its_check_import_only_what_they_need(tmp_path):
+    found = imported_by("run", "bank", "--seed", "1", "--nemesis", "none", "--time-limit", "3", "--out", str(tmp_path))
+    assert not found & {"matplotlib", "scipy"}
+    assert "QUORUMQUAKE_NO_FIGURES was set" in (tmp_path / "latest" / "report.html").read_text()
     found = imported_by("check", str(tmp_path / "latest"))
     assert "quorumquake.harness.features.catalogue" in found
     rooms = ("sim", "tikv", "linux", "sql.cluster", "sql.store", "hosts.cluster", "hosts.docker", "service")

@@ -89,6 +89,7 @@ def use_bank(history, bank, worker, operations=20):
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_threads_record_a_history_that_the_command_line_judges(path, tmp_path, capsys):
     with qq.record(path) as history, ThreadPoolExecutor(8) as pool:
         bank = Bank(tmp_path / "bank.db")

@@ -149,6 +149,7 @@ def test_a_long_run_with_an_older_summary_has_a_report_without_reads(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
     options = {"zones": "east,west,edge", "client_zone": "edge", "read_from": "mixed", "staleness": "2s", "rate": 20}
     finished = run(plan_run(make_spec("bank", seed=1, nemesis="zone-loss,delay", out=tmp_path, **options)))

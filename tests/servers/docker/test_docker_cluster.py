@@ -30,6 +30,7 @@ pytestmark = pytest.mark.long
 LATE_S = 15  # on a busy machine, a reading of another process may be this old; the skew is 60 s
 
 
+@pytest.mark.figures
 def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
     # Without --time-limit, the run ends as soon as it has shown enough, after a minute at the earliest.
     # tikv-client could drop a part of a commit of unknown outcome. Such commits are not read back.
@@ -58,6 +59,7 @@ def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
     assert shell.clusters() == []
 
 
+@pytest.mark.figures
 def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
     done = shell.run_with_retries(
         "run", "bank", "--cluster", "docker", "--nemesis", "membership,client-kill,network,stop,pd",

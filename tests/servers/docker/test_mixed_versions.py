@@ -14,6 +14,7 @@ pytestmark = pytest.mark.long
 UPGRADE = ("--version", "v1", "--upgrade-to", "v2-mistake", "--pd", "1", "--time-limit", "100", "--nemesis", "none")
 
 
+@pytest.mark.figures
 def test_the_upgrade_shows_the_mistake_and_the_report_where(shell):
     done = shell.run_with_retries(
         "run", "bank", "--cluster", "docker", *UPGRADE, "--client", "client-go", "--fail-fast", "--seed", "1",

@@ -43,6 +43,7 @@ def test_a_seed_gives_the_same_record_in_a_folder_and_in_memory(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.figures
 def test_the_feed_covers_all_epochs(tmp_path):
     finished = run(plan_run(spec(epoch_size=100, nemesis="none", time_limit=20, out=str(tmp_path))))
     assert not_valid(finished.results) == {}

@@ -78,6 +78,7 @@ def test_the_outline_measures_what_the_whole_history_does(run):
     assert "n" not in vars(long)  # no epoch was read
 
 
+@pytest.mark.figures
 def test_the_commands_take_its_folder(run, tmp_path):
     converted = quorumquake("convert", run.folder.path, "all.edn", cwd=tmp_path)
     assert converted.returncode == 0, converted.stderr

@@ -63,6 +63,7 @@ class FailsAtTheFirstEpoch(Listener):
         return pairs
 
 
+@pytest.mark.figures
 def test_a_bug_that_strikes_once_and_late_is_found_and_announced(tmp_path):
     run = Run(tmp_path, "bank", DropsOneCommitLate())
     assert run.saboteur.strikes == 1
