@@ -185,8 +185,9 @@ class _Repeats:
         words = variant_words(sorted(variant.kinds), dict(variant.changes))
         say(f"run {self._runs} {'measures' if is_fresh else 'tries'} {words}")
         out = self._folder / f"run{self._runs}"
+        scenario = self._planned[variant]
         try:
-            outcome = self._outcome_of(self._run_from_file(self._planned[variant], out))
+            outcome = self._outcome_of(self._run_from_file(scenario, out), scenario.spec.time_limit_s)
         except EnvironmentFailure as error:
             self._errors_in_row += 1
             if self._errors_in_row >= _MOST_ERRORS:
@@ -204,7 +205,7 @@ class _Repeats:
         write_scenario(file, scenario)
         return run(plan_run(read_scenario(file, {**self._client, "out": str(out), "no-keep-data": True}).spec))
 
-    def _outcome_of(self, finished: Finished) -> Repeat:
+    def _outcome_of(self, finished: Finished, length_s: float) -> Repeat:
         results = finished.results
         if finished.got_signal:
             raise KeyboardInterrupt
@@ -214,7 +215,9 @@ class _Repeats:
         self.others |= dict.fromkeys(new_sorts, path)
         if anomaly := findings.get(self.sort):
             say(f"  failed: {anomaly.name}")
-            return Repeat(True, _suspicion_in(finished.folder, results, finished.history, anomaly), path)
+            history = finished.history
+            unused_s = max(length_s - int(history.time[-1]) / SECOND, 0) if history.n else 0
+            return Repeat(True, _suspicion_in(finished.folder, results, history, anomaly), path, unused_s)
         if finished.failure and results.valid is not False:
             raise EnvironmentFailure(finished.failure)
         say(f"  had only another finding: {listed(list(findings))}" if findings else "  had no anomaly")

@@ -33,11 +33,13 @@ class Repeat(NamedTuple):
         failed: whether it had the finding; None if it could not be carried out.
         suspicion: how close the faults of each kind came to that finding.
         folder: its run folder, if that was kept.
+        unused_s: how long before its time limit an anomaly stopped it.
     """
 
     failed: bool | None
     suspicion: Mapping[str, float] = {}
     folder: str = ""
+    unused_s: float = 0.0
 
 
 class VariantSearch:
@@ -71,7 +73,8 @@ class VariantSearch:
         self._left_s = left_s
         self._selected = [Variant(frozenset(suspicion))]  # the whole run, and then each variant that has failed
         self._estimate_s = length_s + OVERHEAD_S
-        self._took_s: dict[bool, list[float]] = {True: [], False: []}  # by whether the run failed
+        self._failing_s: list[float] = []  # how long each failing run took
+        self._whole_s: list[float] = []  # how long each run would have taken up to its time limit
 
     def run(self) -> None:
         """Search until the time is over, or nothing is left to try."""
@@ -137,18 +140,21 @@ class VariantSearch:
         if outcome.failed is None:
             return False
         (self.fresh if is_fresh else self.trials).setdefault(variant, []).append(outcome)
-        self._took_s[outcome.failed].append(before_s - self._left_s())
+        took_s = before_s - self._left_s()
+        self._whole_s.append(took_s + outcome.unused_s)
+        if outcome.failed:
+            self._failing_s.append(took_s)
         self._causes.record_run(variant.kinds, failed=outcome.failed, suspicion=outcome.suspicion)
         return outcome.failed
 
     def _whole_run_s(self) -> float:
         """Return how long a run takes that no anomaly stops."""
-        return max([self._estimate_s, *(fmean(times) for times in self._took_s.values() if times)])
+        return max(self._estimate_s, fmean(self._whole_s or [0]))
 
     def _has_time_for_trial(self) -> bool:
         """Return whether a measurement still fits after one more run. The runs that fail end early."""
         whole_s = self._whole_run_s()
-        failing_s = fmean(self._took_s[True] or [whole_s])
+        failing_s = fmean(self._failing_s or [whole_s])
         short_runs = ENOUGH_FAILURES - 1  # the last run starts only if it has time to reach its limit
         return self._left_s() >= whole_s + short_runs * failing_s + (FRESH_RUNS - short_runs) * whole_s
 

@@ -17,6 +17,7 @@ from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import StreamsChecks
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.history.faults import RAFT_POWER_LOSS
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.fault_planning import make_schedule, topology_of
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
@@ -112,9 +113,9 @@ class VariantScenarios:
         self._options = options
 
     def possible_kinds(self, kinds: Collection[str]) -> list[str]:
-        """Return those kinds of faults that a cluster in Docker can have here. The user's own commands are never."""
+        """Return those kinds of faults that a cluster in Docker can have here. It never has the user's own."""
         names = names_of(kind for kind in kinds if not is_own(kind))
-        offer = offer_of(self._spec_of(Variant(frozenset())), prepared_for=names)
+        offer = offer_of(self._spec_of(Variant(frozenset(kinds) & {RAFT_POWER_LOSS})), prepared_for=names)
         available = [name for name in names if not why_unavailable(name, offer.capabilities, offer.nodes)]
         return [kind for kind in select(available, offer.capabilities, offer.nodes).kinds if kind in kinds]
 
@@ -131,6 +132,8 @@ class VariantScenarios:
 
     def _spec_of(self, variant: Variant) -> RunSpec:
         options = {**self._options, **dict(variant.changes), "nemesis": names_of(variant.kinds)}
+        if RAFT_POWER_LOSS in variant.kinds:  # its nemesis alone gives the nodes no disks
+            options["disks"] = True
         if StaleLease.kind not in variant.kinds:
             del options["lease-step"]
         return spec_of(self._original.workload, options, {})
@@ -141,7 +144,7 @@ def _schedule_with(kinds: Collection[str], plan: Plan) -> Schedule:
     spec = plan.spec
     selection = Selection(tuple(kind for kind in plan.selection.kinds if kind in kinds), plan.selection.aspects)
     topology = topology_of(spec, plan.cluster, plan.workload, selection)
-    schedule = make_schedule(spec, FaultChoice.of(spec), selection, topology, features_of(spec).settings)
+    schedule = make_schedule(spec, FaultChoice(spec.nemesis, None), selection, topology, features_of(spec).settings)
     if len(kinds) <= FEW_KINDS:
         return schedule
     # Many kinds at their full rate would let no client succeed.
