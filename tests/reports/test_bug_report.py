@@ -14,7 +14,16 @@ from quorumquake.reports.bug_report.archive import PackedRun, pack_run
 from quorumquake.reports.bug_report.markdown import ISSUE_BYTES, IssueFacts, issue_text
 from quorumquake.reports.bug_report.redaction import without_secrets
 from quorumquake.reports.real_shrink import ShrinkResult, TriedVariant
-from quorumquake.reports.story.model import Crash, Step, Story, StoryFault, StoryLine, StoryTxn, VersionTable
+from quorumquake.reports.story.model import (
+    Crash,
+    Step,
+    Story,
+    StoryFault,
+    StoryLine,
+    StoryTxn,
+    VersionRow,
+    VersionTable,
+)
 from tests.support.relabelled_runs import USERS_CLUSTER, edit_json, invalid_run_on_users_cluster
 
 PEM = ["-----BEGIN EC PRIVATE KEY-----", "private-bytes", "-----END EC PRIVATE KEY-----"]
@@ -127,13 +136,14 @@ def test_hostile_text_of_any_length_stays_in_code_blocks_and_within_the_limit():
     story = Story(0, "@x", "@x", observed=lines, inferred=lines, missing=lines, crash=Crash("@x", "@x", lines))
     story.transactions = [StoryTxn(0, line, "", "", "", 0, 0) for line in lines]
     story.steps = [Step(0, line, "") for line in lines]
-    story.versions = [VersionTable("@x", [], lines)]
+    story.versions = [VersionTable("@x", [VersionRow("put", 5, 7, "T1", ["kv1"], "@x", ["kv2"])], lines)]
     story.touching = [StoryFault("", line) for line in lines]
     story.logs = [StoryLine(0, "", line) for line in lines]
     facts = IssueFacts(lines, lines, "".join(lines), lines, shrunk_to(lines, ""), lines, lines, hides_cluster=True)
     names = [f"@x{number}" for number in range(500)]
     text = issue_text(facts, story, PackedRun(b"", dict.fromkeys(names, 1), names), {})
     assert 0.9 * ISSUE_BYTES < len(text.encode()) < ISSUE_BYTES
+    assert "put 5 7 T1 kv1, but not kv2 @x" in " ".join(text.split())
     tokens = MarkdownIt().parse(text)
     assert {token.type for token in tokens if "@x" in token.content} == {"fence"}
     assert sum(token.type == "heading_open" for token in tokens) == 7
