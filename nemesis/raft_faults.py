@@ -43,6 +43,7 @@ _DRAWN: Final = (
     _Disturbance(("*>*",), ("delay", "hold"), percent=3),  # stragglers, which arrive in a changed region
     _Disturbance(("*>*",), ("hold",), ("read-index", "read-index-response", "pre-vote", "vote", "heartbeat"), 10),
     _Disturbance(("*>*",), ("delay", "hold"), ("check-leader", "snapshot"), 50),
+    *[_Disturbance(("*>{store}",), ("hold", "lose"), ("append",))] * 3,  # all its followers lag; clients hardly wait
 )
 
 
@@ -117,7 +118,8 @@ class DisturbedMessages(RaftFault, LastingFault):
         """Draw the links, the messages and what happens to them; and a key, if the links name roles in its region."""
         drawn = stream.choice([each for each in _DRAWN if topology.keys or not _has_roles(each.links)])
         plan: dict[str, Any] = {"key": stream.below(topology.keys)} if _has_roles(drawn.links) else {}
-        plan |= {"action": stream.choice(drawn.actions), "links": list(drawn.links)}
+        store = stream.choice(topology.stores)
+        plan |= {"action": stream.choice(drawn.actions), "links": [link.format(store=store) for link in drawn.links]}
         if drawn.messages:
             plan["messages"] = list(drawn.messages)
         plan["percent"] = drawn.percent

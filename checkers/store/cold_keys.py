@@ -7,6 +7,7 @@ succeeds: that one began later, so the two conflict. A step with an error proves
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
@@ -22,6 +23,12 @@ CHANGED: Final = "cold-key-changed"
 ABSENT: Final = 0
 DAMAGED: Final = -1
 
+# The number of the key that has a region of its own, and the steps that write it and read it at a safe timestamp.
+LONE_KEY: Final = 144
+LONE_PUT: Final = "one-phase-put"
+LONE_GET: Final = "safe-ts-get"
+_RECENT_PUTS: Final = 100  # far more than fit between a read's timestamp and its time
+
 
 class ColdKeyLedger:
     """Knows which versions each cold key may have. It takes the entries of the steps in order."""
@@ -30,6 +37,7 @@ class ColdKeyLedger:
         self._allowed: dict[int, set[int]] = {}
         self._written: dict[int, Op] = {}  # the last successful write of each key
         self._reported: set[tuple[int, int]] = set()
+        self._lone_puts: deque[Op] = deque(maxlen=_RECENT_PUTS)  # the successful ones, the newest first
 
     def observe(self, op: Op) -> list[Finding]:
         """Track an invocation or completion on the cold keys; return a finding for each newly seen wrong value.
@@ -47,6 +55,10 @@ class ColdKeyLedger:
                     self._written[key] = op
         if not succeeded:
             return []
+        if step["do"] == LONE_PUT:
+            self._lone_puts.appendleft(op)
+        if step["do"] == LONE_GET:
+            return self._judge_lone_get(op)
         if "lost" in step:
             return [(CHANGED, [op.index], f"{_reader(op)} found a version without its value: {step['lost']}")]
         wrong = [
@@ -56,6 +68,20 @@ class ColdKeyLedger:
         ]
         self._reported.update(wrong)
         return [self._explain(op, key, version) for key, version in wrong]
+
+    def _judge_lone_get(self, read: Op) -> list[Finding]:
+        """Return a finding if a read of the lone key misses a write that had committed at its timestamp."""
+        ts = read.value["ts"]
+        version = read.value["version"]
+        due = next((put for put in self._lone_puts if put.value["commit_ts"] <= ts), None)
+        if due is None or version >= due.value["id"] or (LONE_KEY, version) in self._reported:
+            return []
+        self._reported.add((LONE_KEY, version))
+        text = (
+            f"{_reader(read)} found {_in_words(version)} in cold key {LONE_KEY}, at the replica's safe timestamp {ts}: "
+            f"step {due.value['id']} had written the key at {due.value['commit_ts']}"
+        )
+        return [(CHANGED, [due.index, read.index], text)]
 
     def _explain(self, read: Op, key: int, version: int) -> Finding:
         allowed = either([_in_words(each) for each in sorted(self._allowed.get(key, {ABSENT}))])

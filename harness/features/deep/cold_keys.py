@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple, cast
 
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.store import cold_keys
-from quorumquake.checkers.store.cold_keys import ABSENT, DAMAGED, ColdKeyLedger
+from quorumquake.checkers.store.cold_keys import ABSENT, DAMAGED, LONE_GET, LONE_KEY, LONE_PUT, ColdKeyLedger
 from quorumquake.cluster.api import LOGICAL_BITS, Store
 from quorumquake.cluster.api.errors import Aborted, KeyExists, LostValue, StoreError, TooOld
 from quorumquake.cluster.api.store import Compacts, ReadsReplicas
@@ -32,12 +32,14 @@ from quorumquake.harness.core.op import COLD_KEYS, FINAL, NEMESIS, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase
+from quorumquake.harness.features.deep.lone_key import get_at_safe_ts, put_in_one_phase, split_off
 from quorumquake.harness.features.deep.safe_point import LEAST_REACH_MS, Interleaved
+from quorumquake.nemesis.registry import RAFT
 from quorumquake.workloads.parts.registry import traits_of
 
 Step = dict[str, Any]
 
-KEYS: Final = 144
+KEYS: Final = LONE_KEY  # the lone key follows them
 SIZES: Final = (16, 100, 255, 256, 600)  # of values; TiKV keeps one of more than 255 bytes apart from its version
 # A change takes every 48th key, beginning with one of 1 to 41; the other keys are written once. 41 is no multiple of
 # the number of changes, so a key gets the next kind of change in the next lap.
@@ -58,6 +60,8 @@ ROUND_BALLAST: Final = 48
 ALL_BALLAST: Final = 2_400
 PAUSE_NS: Final = SECOND  # after a step
 STEP_S: Final = 6.0  # the healing waits for the last step
+LONE_STEPS: Final = (LONE_GET, LONE_GET, LONE_PUT)  # before each other step, without a pause
+LONE_STEP_S: Final = 0.7  # short, so that they do not hold the other steps up
 FINAL_NS: Final = 10 * SECOND  # in which the steps after the faults may begin
 
 
@@ -86,6 +90,7 @@ class ColdStore:
         self._prefix = b"qq/cold-keys/%b/" % secrets.token_hex(6).encode()
         self._keys = [self._prefix + b"key/%03d" % key for key in range(KEYS)]
         self._ballast = itertools.cycle(range(ALL_BALLAST))
+        self.lone_key = self._prefix + b"lone/key/%d" % LONE_KEY
 
     async def carry_out(self, op: Op) -> Op:
         """Do the read or write of rarely used keys that ``op.value`` describes, and return the completion.
@@ -93,9 +98,10 @@ class ColdStore:
         The completion has the timestamp ``ts`` and what was read, or an error.
         """
         try:
-            async with asyncio.timeout(STEP_S):
+            async with asyncio.timeout(LONE_STEP_S if op.value["do"] in LONE_STEPS else STEP_S):
                 ts = await self._store.current_timestamp()
                 found = await self._do(op.value, ts)
+                ts = found.get("ts", ts)
                 # The safe point stays that far behind PD's time, which a clock fault can move forward at once.
                 if await self._store.current_timestamp() - ts >= LEAST_REACH_MS << LOGICAL_BITS:
                     raise TooOld(f"garbage collection may have passed the timestamp {ts}")
@@ -104,6 +110,11 @@ class ColdStore:
         return op.replace(value={**op.value, "ts": ts, **found})
 
     async def _do(self, step: Step, ts: int) -> Step:
+        if step["do"] == LONE_PUT:
+            return {"commit_ts": await put_in_one_phase(self._store, self.lone_key, value_of(LONE_KEY, step["id"]))}
+        if step["do"] == LONE_GET:
+            safe_ts, store, value = await get_at_safe_ts(self._store, self.lone_key, ts)
+            return {"ts": safe_ts, "stores": [store], "version": version_of(LONE_KEY, value)}
         if step["do"] in ("get", "scan"):
             try:
                 return await self._read(step, ts)
@@ -176,6 +187,14 @@ def main_steps() -> Iterator[QueuedStep]:
         yield QueuedStep(READS[number % len(READS)])
 
 
+def with_lone_key(steps: Iterator[QueuedStep]) -> Iterator[QueuedStep]:
+    """Yield the steps on the lone key before each of these steps, except before those of the set-up."""
+    for step in steps:
+        if not step.must_succeed:
+            yield from (QueuedStep({"do": do}) for do in LONE_STEPS)
+        yield step
+
+
 class Steps(Interleaved):
     """Interleaves steps on the cold keys with a phase, and ends the phase when no step is left."""
 
@@ -195,7 +214,7 @@ class Steps(Interleaved):
         pause_ns = PAUSE_NS if op.error else 0 if self._is_needed else self._pause_ns
         if not (op.error and self._is_needed):
             self._step, self._is_needed = next(self._steps, QueuedStep({}))
-        return pause_ns
+        return 0 if op.value["do"] in LONE_STEPS else pause_ns
 
 
 class ColdKeys(Feature):
@@ -210,6 +229,7 @@ class ColdKeys(Feature):
             return False
         self._ledger = ColdKeyLedger()
         self._ids = itertools.count(1)
+        self._has_lone_key = RAFT in self.spec.nemesis  # its faults let single replicas lag
         return True
 
     def nemesis_ops(self) -> NemesisOps:
@@ -228,11 +248,14 @@ class ColdKeys(Feature):
             stores.log = stack.enter_context(run.folder.clients.open("ab"))
             stack.push_async_callback(stores.close)
             self._store = ColdStore(stores.open())
+            if self._has_lone_key:
+                await split_off(self._store.lone_key, run.cluster.faults)
             yield
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         if phase == "main":
-            return Steps(generator, main_steps(), self._ids, PAUSE_NS)
+            queued = with_lone_key(main_steps()) if self._has_lone_key else main_steps()
+            return Steps(generator, queued, self._ids, PAUSE_NS)
         if phase != "final":
             return generator
         last = (QueuedStep({**step, FINAL: True}) for step in ({"do": "compact"}, *READS))

@@ -162,6 +162,21 @@ def test_each_kind_of_step_succeeds_and_is_no_fault(run_with):
     assert 0 < last.value["versions"].count(ABSENT) < KEYS / 4
 
 
+@pytest.mark.parametrize(
+    ("ts", "version", "missed"),
+    [(9, ABSENT, []), (10, ABSENT, [1]), (29, 1, []), (29, 2, []), (30, 2, [3]), (30, 3, []), (30, DAMAGED, [3])],
+)
+def test_a_read_of_the_lone_key_must_see_what_had_committed_at_its_timestamp(ts, version, missed):
+    def step(number, do, **done):
+        return ledger.observe(Op(number, 0, NEMESIS, INFO, COLD_KEYS, {"id": number, "do": do, **done}))
+
+    ledger = ColdKeyLedger()
+    step(1, "one-phase-put", ts=5, commit_ts=10)
+    step(2, "one-phase-put")  # its outcome is unknown
+    step(3, "one-phase-put", ts=25, commit_ts=30)
+    assert [ops[0] for _, ops, _ in step(4, "safe-ts-get", ts=ts, version=version)] == missed
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2])
 def test_faults_cause_no_false_alarm(run_with, seed):
