@@ -15,7 +15,7 @@ from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.cluster.tikv import leases
 from quorumquake.cluster.tikv.layout import config_of, plain_settings, replicas_of, store_layers
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
-from quorumquake.cluster.tikv.varied_settings import draw_settings, refuses_titan, too_new_for
+from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, draw_settings, refuses_titan, too_new_for
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
 from quorumquake.harness.core.errors import QuorumquakeError
@@ -137,7 +137,8 @@ class StoreSetup:
             return []
         given = laid_over(self._given, {"storage": self._chosen.get("storage", {})})
         unsafe = too_new_for(self.version)
-        drawn = draw_settings(self._needs.seed, given, varies_log=self._options.deep and self._needs.raft_faults)
+        has_short_log = value_at(self._chosen, LOG_LIMIT) == SHORT_LOG
+        drawn = draw_settings(self._needs.seed, given, varies_log=has_short_log and self._needs.raft_faults)
         return as_lines({key: each for key, each in drawn.items() if key not in unsafe})
 
     def added(self) -> list[str]:
