@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from quorumquake.harness.core.text import instant
-from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.harness.history.traced_request import READ_TYPES, TracedRequest
 from quorumquake.reports.story.events import Change, RegionEvent
 from quorumquake.reports.story.names import Names
 from quorumquake.reports.story.requests import StoryRequests, ended, succeeded
@@ -46,7 +46,8 @@ class Record:
 def lock_clues(record: Record) -> Iterator[Clue]:
     """Yield what other transactions did to the locks of the story's writers, and what the stores accepted then."""
     requests = record.requests.all
-    for start_ts in dict.fromkeys(each.locks_of for each in requests if each.type in ("Prewrite", "PessimisticLock")):
+    owners = dict.fromkeys(each.locks_of for each in requests if each.type not in READ_TYPES)
+    for start_ts in filter(record.names.knows, owners):  # not the attempts that an operation gave up
         rollbacks = [each for each in requests if each.locks_of == start_ts and rolls_back(each)]
         # A ResolveLock only carries out a decision, and leaves no record where it finds no lock.
         decisions = [each for each in rollbacks if each.type != "ResolveLock"]

@@ -20,9 +20,11 @@ _OF_WHOLE_STORES: Final = ("raft-kill", "raft-partition", "raft-power-loss", "ra
 
 def request_faults(record: Record, cited: Sequence[TracedRequest]) -> list[StoryFault]:
     """Return the faults of the requests that the clues cite, of those on the key, and of prewrites and commits."""
-    writes = [each for each in record.requests.all if each.type in ("Prewrite", "Commit")]
-    hit = [each for each in (*cited, *record.requests.on_key(), *writes) if each.faults]
-    hit.sort(key=lambda each: all(name == "brief-lock" for name, _ in each.faults))
+    requests = record.requests
+    writes = [each for each in requests.all if each.type in ("Prewrite", "Commit")]
+    by_weight = (*cited, requests.read, requests.prewrite, *writes, *requests.on_key())
+    hit = [each for each in by_weight if each and each.faults]
+    hit.sort(key=lambda each: all(name == "brief-lock" for name, _ in each.faults))  # it matters only with another
     sentences = dict.fromkeys(f"{record.title(each)}: {injected_words(each)}." for each in hit)
     return [StoryFault(REQUEST_ROUND, sentence) for sentence in sentences]
 

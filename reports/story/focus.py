@@ -117,7 +117,9 @@ def _missed_writes(txns: Sequence[TracedTxn], versions: TracedVersions) -> Itera
     for reader, writer, key in pairs:
         if reader.must_see(writer) or writer in reader.reads.values():
             yield reader, writer, key
-    yield from ((reader, writer, key) for reader, writer, key in pairs if key in reader.writes)
+    for reader, writer, key in pairs:
+        if key in reader.writes and reader.reads[key] is writer.writes[key]:  # a lost update
+            yield reader, writer, key
     for reader in readers:
         for key, version in reader.reads.items():
             if key not in reader.absent:
@@ -148,8 +150,6 @@ def _miss_focus(history: History, reader: TracedTxn, writer: TracedTxn, key: Key
         sentence = f"{start}, which was acknowledged before {missing.label} began."
     elif reader.must_see(writer):
         sentence = f"{start}, whose commit_ts is not above the timestamp of the read."
-    elif key in reader.writes:
-        sentence = f"{start}, and then wrote the key itself."
     else:
         sentence = f"{start}, although its snapshot includes another write of {missed.label}."
     return Focus(sentence, [missing, missed], name, missing, missed, source)
