@@ -25,14 +25,15 @@ NO_WRITER = -1
 class Data:
     """The data in the page, read as the scripts read it."""
 
-    def __init__(self, history, results=None):
-        markup = build_explorer(history, results or Results()).markup
+    def __init__(self, history, results=None, **extras):
+        markup = build_explorer(history, results or Results(), **extras).markup
         text = re.findall(r'explorer-data">([^<]*)', markup)[0]
         self.size = len(text)
         self.index, *blocks = (json.loads(zlib.decompress(base64.b64decode(line))) for line in text.split("\n"))
         self.numbers = list(accumulate(self.index["indexSteps"]))
         first_life = -(-len(self.numbers) // self.index["blockOps"])
         self.fields = [fields for block in blocks[:first_life] for fields in read_fields(block)]
+        self.hits = [hits for block in blocks[:first_life] for hits in block["hits"]]
         self.lives = dict(
             zip(self.index["keys"], (life for block in blocks[first_life:] for life in block), strict=True)
         )
