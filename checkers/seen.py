@@ -88,7 +88,10 @@ class SeenAccount(NamedTuple):
 
 def is_record(value: Any) -> bool:
     """Return whether a value is a list of five integers: account, balance, version, writer and previous writer."""
-    return type(value) is list and len(value) == 5 and {*map(type, value)} == {int}
+    if type(value) is not list or len(value) != 5:
+        return False
+    account, balance, version, writer, previous = value
+    return type(account) is type(balance) is type(version) is type(writer) is type(previous) is int
 
 
 def records_of(op: Op, access: str) -> list[SeenAccount]:

@@ -32,6 +32,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
+from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.reports import fault_wording, model_table, wording
 from quorumquake.reports.explorer.embed import build_explorer
 from quorumquake.reports.leaders import leader_moves, leader_terms, read_leaders
@@ -127,6 +128,7 @@ def _read(path: Path, type_: Any) -> Any:
         raise UsageError(f"{path} is not readable: {error}") from None
 
 
+@no_garbage_collection()
 def render_report(
     results: Results,
     history: History,

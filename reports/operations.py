@@ -129,8 +129,9 @@ def _view(
 def title_of(op: Op) -> str:
     """Return a short label for an invocation: its operation name and main arguments, such as ``write 3``."""
     value = op.value if isinstance(op.value, dict) else {}
-    if type(value.get("amount")) is int and all(isinstance(value.get(key), int | str) for key in ("from", "to")):
-        return printable(f"{op.f} {value['amount']}: {value['from']} {_ARROW} {value['to']}", 60)
+    amount, source, target = value.get("amount"), value.get("from"), value.get("to")
+    if type(amount) is int and isinstance(source, (int, str)) and isinstance(target, (int, str)):
+        return printable(f"{op.f} {amount}: {source} {_ARROW} {target}", 60)
     if op.f == "read" and isinstance(value.get("via"), str):
         return f"{'final read' if value.get('final') is True else 'read'} by {_VIA.get(value['via'], value['via'])}"
     if op.f == "readback" and type(value.get("of")) is int:

@@ -228,7 +228,8 @@ def _draw_points(axes: Any, at: npt.NDArray[np.float64], latency: Longs) -> None
         return
     spots = np.repeat(np.column_stack((at[chosen], latency[chosen])), 2, axis=0)
     path = Path(spots, np.tile([Path.MOVETO, Path.LINETO], len(chosen)))
-    axes.add_patch(PathPatch(path, edgecolor=OKAY, alpha=0.55, linewidth=2.2, capstyle="round", snap=False))
+    # add_patch would take 0.2 s to compute limits for the axes, which the callers set anyway.
+    axes.add_artist(PathPatch(path, edgecolor=OKAY, alpha=0.55, linewidth=2.2, capstyle="round", snap=False))
     axes.plot([], [], "o", color=OKAY, alpha=0.55, markersize=3, label="ok")
 
 

@@ -176,16 +176,20 @@ def balances(history: History) -> Balances | None:
         return None
     op = np.repeat(np.arange(history.n), np.diff(history.row_start))
     read = (history.type == OK_CODE) & (history.f == history.f_names.index("read"))
-    rows: Frame = pd.DataFrame({"op": op, "account": history.rows["account"], "balance": history.rows["balance"]})
-    rows = rows[read[op] & (history.rows.get("kind", READ) == READ)]
-    if rows.empty:
+    is_read = read[op] & (history.rows.get("kind", READ) == READ)
+    op, account, balance = op[is_read], history.rows["account"][is_read], history.rows["balance"][is_read]
+    if not len(op):
         return None
-    totals = rows.groupby("op")["balance"].sum()
+    firsts = np.flatnonzero(np.diff(op, prepend=-1))
+    totals: Series = pd.Series(np.add.reduceat(balance, firsts, dtype=np.int64), op[firsts])
     flags = history.fields.get("flags", np.zeros(history.n, np.int64))
-    current = rows[(flags[rows["op"]] & OLD_SNAPSHOT) == 0]
-    accounts = np.unique(current["account"])
-    drawn = current[current["account"].isin(accounts[:_ACCOUNTS])]
-    table = drawn.pivot_table(index="op", columns="account", values="balance", aggfunc="last").ffill()
+    is_current = ((flags & OLD_SNAPSHOT) == 0)[op]
+    accounts = np.sort(pd.unique(account[is_current]))
+    is_drawn = is_current & np.isin(account, accounts[:_ACCOUNTS])
+    reads, row = np.unique(op[is_drawn], return_inverse=True)
+    cells = np.full((len(reads), len(accounts[:_ACCOUNTS])), np.nan)
+    cells[row, np.searchsorted(accounts, account[is_drawn])] = balance[is_drawn]
+    table: Frame = pd.DataFrame(cells, reads, accounts[:_ACCOUNTS]).ffill()
     table = table.iloc[np.unique(np.linspace(0, len(table) - 1, _STEPS).astype(int))] if len(table) else table
     return Balances(
         totals=totals.set_axis(history.time[totals.index]),

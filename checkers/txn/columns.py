@@ -44,7 +44,7 @@ Rows = list[int]
 
 def micro_op_name(value: Any) -> str | None:
     """Return the short name of a micro-operation: ``r``, ``w``, ``append``; None if the value is none."""
-    if not isinstance(value, list | tuple) or len(value) != 3 or not isinstance(value[0], str):
+    if not isinstance(value, (list, tuple)) or len(value) != 3 or not isinstance(value[0], str):
         return None
     return _SHORT.get(value[0], value[0])
 

@@ -27,6 +27,8 @@ _UNSAFE: Final = re.compile(
 def printable(value: Any, limit: int = _LIMIT) -> str:
     """Return a string, or any other value as JSON, in at most ``limit`` characters; unsafe ones become escapes."""
     text = value if isinstance(value, str) else _json(value)
+    if len(text) <= limit and text.isascii() and text.isprintable() and "##" not in text:
+        return text  # the usual case, for which the search for unsafe characters is slow
     text = escaped(text[: limit + 1])
     return text if len(text) <= limit else text[: limit - 1] + ELLIPSIS
 

@@ -190,15 +190,15 @@ class History:
                 if kind is None or kinds[index - first] == kind:
                     yield self._form.op(text[start - span[0] : end - span[0]], index)
 
-    def ops_at(self, positions: Longs) -> list[Op]:
+    def ops_at(self, positions: Longs) -> Iterator[Op]:
         """Read the operations at these positions. If they lie close together, that takes one read of the file."""
         if not len(positions) or np.ptp(positions) > 8 * len(positions):
-            return [self.op(position) for position in positions.tolist()]
+            return map(self.op, positions.tolist())
         starts, ends = self._span[positions], self._span[positions + 1]
         first = int(starts.min())
         text = self._source.read(self._start + first, self._start + int(ends.max()))
         places = zip(positions.tolist(), (starts - first).tolist(), (ends - first).tolist(), strict=True)
-        return [self._form.op(text[start:end], position) for position, start, end in places]
+        return (self._form.op(text[start:end], position) for position, start, end in places)
 
     def nemesis_ops(self) -> list[Op]:
         """Read the operations of the nemesis from the file."""

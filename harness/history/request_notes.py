@@ -65,18 +65,22 @@ def request_words(completion: Op, afterwards: Mapping[int, Sequence[Note]]) -> l
 
     ``afterwards`` has the faults that came after a completion, by the start_ts of the transaction.
     """
+    return list(dict.fromkeys(note_phrase(*note) for note in request_notes(completion, afterwards)))
+
+
+def request_notes(completion: Op, afterwards: Mapping[int, Sequence[Note]]) -> list[Note]:
+    """Return the faults of an operation's requests, also those in ``afterwards``, which came after its completion."""
     ext = completion.ext or {}
     notes: list[Note] = (_read(ext[REQUEST_FAULTS], list[Note]) or []) if REQUEST_FAULTS in ext else []
     # A read may use the start_ts of another transaction, but sends nothing after its completion.
     if afterwards and completion.f not in (READ, STALE_READ, READBACK):
         for each in transactions_in(completion):
             notes += afterwards.get(_read(each.get("start_ts"), int), ())
-    if not notes:
-        return []
-    return list(dict.fromkeys(_sentence(*note) for note in notes if note[0] in _SENTENCES))
+    return notes and [note for note in notes if note[0] in _SENTENCES]
 
 
-def _sentence(fault: str, request: str, key: str, ms: int) -> str:
+def note_phrase(fault: str, request: str, key: str, ms: int) -> str:
+    """Put a note into words, with the key as the workload names it."""
     account = _ACCOUNT.fullmatch(key)
     name = f" of account {int(account[1])}" if account else key and f" of key {_REGION.sub('', key)}"
     return fault_phrase(fault, _REQUESTS.get(request, request) + name, ms)

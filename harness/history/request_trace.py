@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
 from pathlib import Path
@@ -115,20 +115,17 @@ class RequestTrace:
         for block in self._blocks:
             first, last = block.first - origin, block.last - origin + _LONGEST_WAIT
             near = [key for key, (_, since, until) in windows.items() if first <= until and since <= last]
-            routes = self._routes_by_region(block) if near else {}
+            if not near:
+                continue
+            routes = self._decode(block.routes)
+            latest = max([block.last, *[route.answer.time for route in routes if route.answer]])
             for key in near:
                 region, since, until = windows[key]
-                for route in routes.get(region, ()):
-                    if route.sent <= until and since <= (route.answer.time if route.answer else route.sent):
-                        yield key, route
-
-    def _routes_by_region(self, block: Block) -> dict[int, list[Route]]:
-        """Return the requests of a block that left their client, with the times of the history. Region 0 has all."""
-        routes = [each for each in self._decode(block.routes) if not each.answer or each.answer.error != "NotSent"]
-        found: defaultdict[int, list[Route]] = defaultdict(list)
-        for route in routes:
-            found[route.region].append(route)
-        return found | {0: routes}
+                if since + origin > latest:
+                    continue
+                for route in [route for route in routes if route.region == region] if region else routes:
+                    if route.is_under_way(since + origin, until + origin):
+                        yield key, route.counted_from(origin)
 
     def _load(self, path: Path, read: Callable[[Path], Iterator[Block | None]]) -> None:
         try:
@@ -165,15 +162,7 @@ class RequestTrace:
         return [found[identity] for identity in sorted(found)]
 
     def _expand(self, position: int) -> list[TracedRequest]:
-        return self._decode(self._blocks[position].unpack)
-
-    def _decode(self, unpack: Callable[[], list[_Request]]) -> list[_Request]:
-        """Return the requests of a block with the times of the history; none if it is damaged."""
-        try:
-            requests = unpack()
-        except DAMAGE:
-            self._is_damaged = True
-            return []
+        requests = self._decode(self._blocks[position].unpack)
         origin = self._origin or 0
         for request in requests:
             request.sent -= origin
@@ -182,6 +171,13 @@ class RequestTrace:
             if request.answer:
                 request.answer.time -= origin
         return requests
+
+    def _decode(self, unpack: Callable[[], list[_Request]]) -> list[_Request]:
+        try:
+            return unpack()
+        except DAMAGE:
+            self._is_damaged = True
+            return []
 
 
 def timestamps_of(completion: Op) -> Iterator[int]:

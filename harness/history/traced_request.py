@@ -147,3 +147,15 @@ class Route(msgspec.Struct, gc=False):
     store: str = ""
     region: int = 0
     answer: RouteEnd | None = None
+
+    def is_under_way(self, since: int, until: int) -> bool:
+        """Return whether it had left its client, and had no answer yet, at some moment of this time."""
+        if self.answer is None:
+            return since <= self.sent <= until
+        return self.sent <= until and since <= self.answer.time and self.answer.error != "NotSent"
+
+    def counted_from(self, origin: int) -> Route:
+        """Return a copy whose times count from ``origin``."""
+        began = None if self.began is None else self.began - origin
+        answer = self.answer and RouteEnd(self.answer.time - origin, self.answer.error)
+        return msgspec.structs.replace(self, sent=self.sent - origin, began=began, answer=answer)

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Sequence
+import functools
+from collections.abc import Callable, Collection, Hashable, Sequence
 from typing import Any, Final
 
 from quorumquake.checkers.seen import SeenTxn, is_record, records_of
 from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.op import INFO, OK, READBACK, Op, transactions_in
 from quorumquake.harness.core.text import ELLIPSIS, count, printable
+from quorumquake.reports.explorer.full_reads import FullReads
 from quorumquake.reports.explorer.lives import (
     KeyWrite,
     VersionHistories,
@@ -33,6 +35,7 @@ class AccessCollector:
     def __init__(self, sample: Sequence[Call]) -> None:
         """Start collecting each key's reads and writes; detect the workload's data format from ``sample``."""
         self.histories = VersionHistories()
+        self.full_reads = FullReads()
         regular = [call for call in sample if call[0].f != READBACK]
         given = [op for op, _ in regular if op.value is not None]
         self._keyed = bool(given) and all(_has_key(op) for op in given)
@@ -41,9 +44,9 @@ class AccessCollector:
         self._outcome = INFO
         self._used: dict[int, None] = {}
         self._deleted: set[int] = set()
-        self._records: dict[tuple[int, ...], tuple[int, list[int]]] = {}  # of the bank: the key, and the readers
+        self._used_by_full_reads: dict[int, None] = {}
 
-    def add(self, op: int, invocation: Op, completion: Op | None) -> list[int]:
+    def add(self, op: int, invocation: Op, completion: Op | None) -> Collection[int]:
         """Record the reads and writes of the operation numbered ``op``; return the numbers of the keys it used."""
         self._op = op
         self._outcome = completion.type if completion else INFO
@@ -52,7 +55,7 @@ class AccessCollector:
             self._name(_items(invocation.value["keys"]))
         else:
             self._add(invocation, completion or invocation)
-        return list(self._used)
+        return self._used
 
     def _detect(self, calls: Sequence[Call]) -> Callable[[Op, Op], None]:
         begun = [op for op, _ in calls]
@@ -60,7 +63,7 @@ class AccessCollector:
         names = {op.f for op in begun}
         if any(records_of(op, "read") for op in ended):
             return self._bank
-        if any(op.value for op in begun) and all(is_transaction(op.value) for op in begun):
+        if any(op.value for op in begun) and all(steps_of(op.value) is not None for op in begun):
             return self._transaction
         noted = any("reads" in notes or "written" in notes for op in ended for notes in transactions_in(op))
         writes = names & {"write", "cas"}
@@ -78,9 +81,10 @@ class AccessCollector:
 
     def _name(self, keys: Sequence[Any]) -> None:
         """Record that the current operation refers to these keys, except those already recorded for it."""
-        known = set(self._used)
-        for history in map(self._use, map(identity, keys)):
-            if history.number not in known:
+        for key in keys:
+            history = self.histories[identity(key)]
+            if history.number not in self._used:
+                self._used[history.number] = None
                 history.others.append(self._op)
 
     def _read(self, history: VersionHistory, version: Hashable, text: str = "") -> None:
@@ -99,55 +103,50 @@ class AccessCollector:
         )
 
     def _bank(self, invocation: Op, last: Op) -> None:
-        op = self._op
-        used = self._used
-        records = _items(last.value.get("read")) if isinstance(last.value, dict) else ()
-        for record in records:
-            try:  # most records of a wide read were seen before
-                key, readers = self._records[tuple(record)]
-            except (KeyError, TypeError):
-                if not is_record(record):
-                    continue
-                history, version = self._account(record)
-                history.ranks[version] = version[0]
-                key, readers = self._records[tuple(record)] = history.number, history.readers[version]
-            used[key] = None
-            readers.append(op)
-        for record in records_of(last, "write"):
+        value = last.value if isinstance(last.value, dict) else {}
+        read, accounts = _items(value.get("read")), _accounts(invocation)
+        changed = None if accounts or "write" in value else self.full_reads.add(self._op, read)
+        for record in filter(is_record, read) if changed is None else changed:
             history, version = self._account(record)
-            self._write(history, version, version[0], history.texts[version])
-        self._name(_accounts(invocation))
+            history.ranks[version] = record[2]
+            history.readers[version].append(self._op)
+        if changed is not None:
+            self._used = self._used_by_full_reads = self._used_by_full_reads or self._used
+            return
+        for record in filter(is_record, _items(value.get("write"))):
+            history, version = self._account(record)
+            history.writes.append(KeyWrite(self._op, version, self._outcome, record[2]))
+        self._name(accounts)
 
     def _account(self, record: Sequence[int]) -> tuple[VersionHistory, tuple[int, int, int]]:
         account, balance, number, writer, _ = record
         history = self._use(account)
         version = (number, writer, balance)
-        history.order = VersionOrdering.NUMBERS
-        history.texts[version] = f"version {number}, balance {balance:,}"
+        if version not in history.texts:
+            history.order = VersionOrdering.NUMBERS
+            history.texts[version] = f"version {number}, balance {balance:,}"
         return history, version
 
     def _transaction(self, invocation: Op, last: Op) -> None:
-        succeeded = last.type == OK and is_transaction(last.value)
-        steps = last.value if succeeded else invocation.value
-        if not succeeded and not is_transaction(steps):
-            return
-        for step in steps:
-            name = micro_op_name(step)
-            history = self._use(identity(step[1]))
-            value = step[2]
+        done = steps_of(last.value) if last.type == OK else None
+        succeeded = done is not None
+        for name, key, value in done if succeeded else steps_of(invocation.value) or ():
+            history = self._use(identity(key))
             if history.order is VersionOrdering.COMMITS and (
                 name == "append" or (name == "r" and isinstance(value, list))
             ):
                 history.order = VersionOrdering.LISTS
             if name == "append":
-                self._write(history, identity(value), text=_ending_in(value))
+                element = identity(value)
+                self._write(history, element, text=_ending_in(element))
             elif name != "r":
                 self._write(history, identity(value), (last.ext or {}).get("commit_ts"))
             elif not succeeded:
                 history.others.append(self._op)
             elif isinstance(value, list):
                 history.read_list(value)
-                self._read(history, identity(value[-1]) if value else None, _ending_in(value[-1]) if value else "empty")
+                element = identity(value[-1]) if value else None
+                self._read(history, element, _ending_in(element) if value else "empty")
             else:
                 self._read(history, identity(value), "empty" if value is None else "")
 
@@ -239,15 +238,17 @@ def _well_formed(notes: dict[str, Any]) -> dict[str, Any]:
 
 def stores_of(invocation: Op, last: Op) -> frozenset[str]:
     """Return the nodes that got the operation or answered its reads, as far as the history records them."""
-    nodes = [invocation.node, last.node]
+    nodes = {invocation.node, last.node}
     for notes in transactions_in(last):
-        if sources := notes.get("read_sources"):
-            nodes += [each[0] for each in _items(sources) if _is_pair(each)]
-    return frozenset([node for node in nodes if node and isinstance(node, str)])
+        for each in _items(notes.get("read_sources")):
+            if type(each) is list and len(each) == 2 and type(each[0]) is str:
+                nodes.add(each[0])
+    return frozenset(filter(None, nodes))
 
 
-def _ending_in(element: Any) -> str:
-    return f"[{ELLIPSIS} {describe(identity(element))}]"
+@functools.lru_cache(maxsize=4096)
+def _ending_in(element: Hashable) -> str:
+    return f"[{ELLIPSIS} {describe(element)}]"
 
 
 def _items(value: Any) -> list[Any]:
@@ -262,9 +263,12 @@ def _has_key(op: Op) -> bool:
     return _is_pair(op.value) and (op.f != "cas" or isinstance(op.value[1], list))
 
 
-def is_transaction(value: Any) -> bool:
-    """Return whether the value is a list of read, write or append steps, such as ``["r", key, value]``."""
-    return isinstance(value, list) and all(micro_op_name(step) in ("r", "w", "append") for step in value)
+def steps_of(value: Any) -> list[tuple[str, Any, Any]] | None:
+    """Return the reads, writes and appends of a transaction, such as ``("r", key, value)``; None for other values."""
+    if not isinstance(value, list):
+        return None
+    steps = [(name, step[1], step[2]) for step in value if (name := micro_op_name(step)) in ("r", "w", "append")]
+    return steps if len(steps) == len(value) else None
 
 
 def _accounts(op: Op) -> list[Any]:

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import base64
-import functools
+import itertools
 import operator
 import zlib
 from collections import defaultdict
-from collections.abc import Container, Iterable, Sequence
-from typing import Any, Final
+from collections.abc import Collection, Container, Iterable, Sequence
+from typing import Any, Final, cast
 
 import msgspec
 
-from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.op import Op, label_of
 from quorumquake.harness.core.text import ELLIPSIS, printable
 from quorumquake.harness.core.time import SECOND
-from quorumquake.reports.explorer.accesses import is_transaction
+from quorumquake.reports.explorer.accesses import steps_of
 from quorumquake.reports.explorer.hits import Hits
 from quorumquake.reports.explorer.lives import NO_WRITER, VersionHistory
 from quorumquake.reports.node_logs import NodeLogs
@@ -25,9 +24,13 @@ from quorumquake.reports.operations import title_of
 BLOCK_OPS: Final = 512
 EXACT: Final = 1 << 53  # larger integers lose digits in a browser
 _LENGTHS: Final = (4_000, 600, 160, 60, 24)  # characters of a value that is no integer
+_COMPRESSION: Final = 4  # the default level of zlib takes twice as long, and saves few bytes
 _FIELDS: Final = 30  # of one value
+_NAME: Final = 40  # characters of the name of a field
+_ERROR: Final = 200  # characters of an error that are always kept
 _KEYS: Final = 8  # that are listed for one operation
 _VERSION_BYTES: Final = 200_000  # of JSON in one block
+_encode: Final = msgspec.json.Encoder().encode
 _LOG_SECONDS: Final = 900
 _LOG_LINES: Final = 40  # of one node in one second
 
@@ -46,7 +49,7 @@ class TimelineEntry(msgspec.Struct, frozen=True):
     invocation: Op
     last: Op
     index: int
-    keys: list[int]
+    keys: Collection[int]
     trace: str
     exact: dict[str, str]
     hits: Hits | None
@@ -54,7 +57,21 @@ class TimelineEntry(msgspec.Struct, frozen=True):
 
 def pack(content: Any) -> str:
     """Return JSON, compressed and in base 64. No character of it means anything in HTML."""
-    return base64.b64encode(zlib.compress(msgspec.json.encode(content))).decode()
+    return base64.b64encode(zlib.compress(msgspec.json.encode(content), _COMPRESSION)).decode()
+
+
+class _Row(msgspec.Struct, gc=False):
+    """The details of an operation. ``names`` and ``values`` are its fields; a value is an integer or a text."""
+
+    label: str
+    title: str
+    error: str
+    trace: str
+    keys: Collection[int]
+    hits: Hits | None
+    names: tuple[Any, ...]
+    values: list[int | str]
+    is_whole: bool
 
 
 class OperationBlocks:
@@ -70,68 +87,81 @@ class OperationBlocks:
         self._left = room * 0.05
         self._whole = whole
         self._level = 0
+        self._rows: list[_Row] = []
 
     @property
     def shortened_to(self) -> int | None:
         """The number of characters to which values were cut to meet the size budget; None if that was not needed."""
         return _LENGTHS[self._level] if self._level else None
 
-    def add(self, entries: Sequence[TimelineEntry]) -> None:
-        """Pack the entries into a new block, and shorten their values until it fits into the room."""
-        self._left += self._share * len(entries)
-        while True:
-            block = pack(self._describe(entries))
-            if len(block) <= self._left or self._level == len(_LENGTHS) - 1:
-                break
+    def add(self, entry: TimelineEntry) -> None:
+        """Add an operation to the current block."""
+        is_whole = entry.invocation.index in self._whole
+        limit = _LENGTHS[0 if is_whole else self._level]
+        fields = _fields(entry)
+        label, title = label_of(entry.invocation, entry.index), _text(_title(entry.invocation), 80)
+        error = "" if entry.last.error is None else printable(entry.last.error, max(limit, _ERROR))
+        values = _shortened(fields.values(), limit)
+        self._rows.append(_Row(label, title, error, entry.trace, entry.keys, entry.hits, (*fields,), values, is_whole))
+
+    def end_block(self) -> None:
+        """Pack the current block, and shorten its values until it fits into the room."""
+        rows, self._rows = self._rows, []
+        self._left += self._share * len(rows)
+        while len(block := pack(_in_columns(rows))) > self._left and self._level < len(_LENGTHS) - 1:
             self._level += 1
+            for row in rows:
+                if not row.is_whole:
+                    row.values = _shortened(row.values, _LENGTHS[self._level])
+                    row.error = _text(row.error, max(_LENGTHS[self._level], _ERROR))
         self._left -= len(block)
         self.blocks.append(block)
 
-    def _describe(self, entries: Sequence[TimelineEntry]) -> dict[str, Any]:
-        """Return the details of the entries in columns, as an ``OperationBlock`` of types.d.ts.
 
-        Columns compress to half the size of rows.
-        """
-        shapes: dict[tuple[str, ...], int] = {}
-        shape_of: list[int] = []
-        columns: defaultdict[str, list[int | str]] = defaultdict(list)
-        errors: list[str] = []
-        for entry in entries:
-            limit = _LENGTHS[0 if entry.invocation.index in self._whole else self._level]
-            fields = _fields(entry, limit)
-            shape_of.append(shapes.setdefault(tuple(fields), len(shapes)))
-            for name, value in fields.items():
-                columns[name].append(value)
-            errors.append("" if entry.last.error is None else printable(entry.last.error, max(limit, 200)))
-        return {
-            "labels": [label_of(entry.invocation, entry.index) for entry in entries],
-            "titles": [_text(_title(entry.invocation), 80) for entry in entries],
-            "errors": errors,
-            "traces": [entry.trace for entry in entries],
-            "hits": [entry.hits for entry in entries],
-            "keyCounts": [len(entry.keys) for entry in entries],
-            "keys": [entry.keys[:_KEYS] for entry in entries],
-            "shapes": list(shapes),
-            "shapeOf": shape_of,
-            "columns": [(name, *_as_steps(values)) for name, values in columns.items()],
-        }
+def _in_columns(rows: Sequence[_Row]) -> dict[str, Any]:
+    """Return the rows as an ``OperationBlock`` of types.d.ts. Columns compress to half the size of rows."""
+    shapes: dict[tuple[Any, ...], int] = {}
+    shape_of = [shapes.setdefault(row.names, len(shapes)) for row in rows]
+    names = [[printable(name, _NAME) for name in shape] for shape in shapes]
+    columns: defaultdict[str, list[int | str]] = defaultdict(list)
+    for row, shape in zip(rows, shape_of, strict=True):
+        for at, name in enumerate(names[shape]):
+            columns[name].append(row.values[at])
+    return {
+        "labels": [row.label for row in rows],
+        "titles": [row.title for row in rows],
+        "errors": [row.error for row in rows],
+        "traces": [row.trace for row in rows],
+        "hits": [row.hits for row in rows],
+        "keyCounts": [len(row.keys) for row in rows],
+        "keys": [list(itertools.islice(row.keys, _KEYS)) for row in rows],
+        "shapes": names,
+        "shapeOf": shape_of,
+        "columns": [(name, *_as_steps(values)) for name, values in columns.items()],
+    }
+
+
+def _shortened(values: Iterable[Any], limit: int) -> list[int | str]:
+    """Keep integers of up to 64 bits, and turn all else into text of at most ``limit`` characters."""
+    return [value if type(value) is int and value.bit_length() <= 64 else _text(value, limit) for value in values]
 
 
 def _title(op: Op) -> str:
     """Say what an invocation was to do: ``append 4 to 7, read 2``."""
-    if not op.value or not is_transaction(op.value):
+    steps = steps_of(op.value)
+    if not steps:
         return title_of(op)
-    steps = ((micro_op_name(step), _text(step[1], 20), _text(step[2], 20)) for step in op.value[:12])
-    return ", ".join(
-        f"read {key}" if f == "r" else f"{'write' if f == 'w' else f} {value} to {key}" for f, key, value in steps
-    )
+    phrases: list[str] = []
+    for f, key, value in steps[:12]:
+        action = "read" if f == "r" else f"{'write' if f == 'w' else f} {_text(value, 20)} to"
+        phrases.append(f"{action} {_text(key, 20)}")
+    return ", ".join(phrases)
 
 
-def _fields(entry: TimelineEntry, limit: int) -> dict[str, int | str]:
+def _fields(entry: TimelineEntry) -> dict[Any, Any]:
     """Return an operation's details for display, by name: the items of its value and of ``ext``, and exact times.
 
-    A value that is no dict has the name ``value``. Integers of up to 64 bits stay integers; all else becomes text of at
-    most ``limit`` characters.
+    A value that is no dict has the name ``value``.
     """
     invocation = entry.invocation
     last = entry.last
@@ -140,25 +170,20 @@ def _fields(entry: TimelineEntry, limit: int) -> dict[str, int | str]:
         parts = invocation.value | value if isinstance(invocation.value, dict) else value
     else:
         parts = {} if value is None else {"value": value}
-    fields: dict[str, int | str] = {**entry.exact}
-    for source, more in (("value", parts), ("ext", (invocation.ext or {}) | (last.ext or {}))):
-        for key, part in more.items() if len(more) <= _FIELDS else [(source, more)]:
-            name = _name(key)
-            shown = part if type(part) is int and part.bit_length() <= 64 else _text(part, limit)
-            if fields.setdefault(name, shown) != shown:
-                fields[f"{name} ({source})"] = shown
+    fields = entry.exact | (parts if len(parts) <= _FIELDS else {"value": parts})
+    ext = (invocation.ext or {}) | (last.ext or {})
+    for name, part in ext.items() if len(ext) <= _FIELDS else [("ext", ext)]:
+        if name not in fields:
+            fields[name] = part
+        elif fields[name] != part:
+            fields[f"{name} (ext)"] = part
     return fields
-
-
-@functools.lru_cache(maxsize=256)
-def _name(key: Any) -> str:
-    return printable(key, 40)
 
 
 def _text(value: Any, limit: int) -> str:
     """Return a value as printable text of at most ``limit`` characters; a fast path for ``printable``."""
     try:
-        text = value if type(value) is str else msgspec.json.encode(value).decode()
+        text = value if type(value) is str else _encode(value).decode()
     except (msgspec.MsgspecError, TypeError, UnicodeEncodeError, RecursionError):
         return printable(value, limit)
     text = text if len(text) <= limit else text[: limit - 1] + ELLIPSIS
@@ -170,7 +195,13 @@ def _as_steps(values: Sequence[int | str]) -> tuple[str, list[int | str]]:
 
     A browser adds these up exactly, whereas it would round a timestamp. A huge difference leaves the integer as text.
     """
-    first = before = next((value for value in values if isinstance(value, int)), 0)
+    if int not in map(type, values):
+        return "0", list(values)
+    if str not in map(type, values):
+        integers = cast("Sequence[int]", values)
+        if max(integers) - min(integers) < EXACT:
+            return str(integers[0]), [0, *map(operator.sub, integers[1:], integers)]
+    first = before = next(value for value in values if isinstance(value, int))
     steps: list[int | str] = []
     for value in values:
         if isinstance(value, int) and abs(value - before) < EXACT:
@@ -210,8 +241,12 @@ def _describe_versions(versions: VersionHistory) -> list[Any]:
     for row in rows:
         writers.append(None if row.writer == NO_WRITER else row.writer - base)
         base = base if row.writer == NO_WRITER else row.writer
-        ops = sorted(set(row.readers))
-        readers.append(list(map(operator.sub, ops, [base, *ops])))
+        steps: list[int] = []
+        before = base
+        for op in sorted(set(row.readers)) if len(row.readers) > 1 else row.readers:
+            steps.append(op - before)
+            before = op
+        readers.append(steps)
     return [order, [row.text for row in rows], [row.place for row in rows], writers, readers]
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import bisect
 import math
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from operator import itemgetter
 from typing import Final
 
@@ -18,7 +18,7 @@ import msgspec
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import instant, printable
 from quorumquake.harness.history.faults import InjectedFault
-from quorumquake.harness.history.request_notes import afterwards_in, fault_phrase, request_words
+from quorumquake.harness.history.request_notes import afterwards_in, fault_phrase, note_phrase, request_notes
 from quorumquake.harness.history.request_trace import RequestTrace, timestamps_of
 from quorumquake.harness.history.traced_request import READ_TYPES, Route, TracedRequest
 from quorumquake.reports.raft_scope import raft_scope
@@ -74,18 +74,19 @@ class HitFinder:
 
     def of_operation(self, invocation: Op, completion: Op | None) -> Hits | None:
         """Return the faults that hit an operation; None if none is known."""
+        traced = self._traced(invocation, completion)
+        noted = request_notes(completion, self._afterwards) if completion else []
+        if not traced and not noted:
+            return None
         phrases: list[str] = []
         raft: dict[int, str] = {}
-        for _, fault, words in self._traced(invocation, completion):
+        for _, fault, words in traced:
             if fault is None:
                 phrases.append(words)
             else:
                 raft.setdefault(fault, words)
-        noted = request_words(completion, self._afterwards) if completion else []
         if len(noted) > len(phrases):  # the trace lacks some; the history has them without store and region
-            phrases = noted
-        if not phrases and not raft:
-            return None
+            phrases = [note_phrase(*note) for note in noted]
         if len(phrases) > _LISTED:
             phrases[_LISTED:] = [f"and {len(phrases) - _LISTED:,} more"]
         return Hits(
@@ -93,17 +94,14 @@ class HitFinder:
             [(fault, printable(words, _TEXT)) for fault, words in raft.items()],
         )
 
-    def _traced(self, invocation: Op, completion: Op | None) -> Iterator[_Hit]:
-        """Yield the hits of the requests that ``RequestTrace.of_operation`` would return."""
-        senders = [self._of_process.get(invocation.process)]
+    def _traced(self, invocation: Op, completion: Op | None) -> list[_Hit]:
+        """Return the hits of the requests that ``RequestTrace.of_operation`` would return."""
+        begin, end = invocation.time, completion.time if completion else math.inf
+        found = _between(self._of_process[invocation.process], begin, end)
         if self._of_timestamp and completion:
-            senders += map(self._of_timestamp.get, sorted(set(timestamps_of(completion))))
-        end = completion.time if completion else math.inf
-        for hits in filter(None, senders):
-            at = bisect.bisect_left(hits, invocation.time, key=_TIME)
-            while at < len(hits) and hits[at][0] <= end:
-                yield hits[at]
-                at += 1
+            for timestamp in sorted(self._of_timestamp.keys() & timestamps_of(completion)):
+                found += _between(self._of_timestamp[timestamp], begin, end)
+        return found
 
     def _add_request_faults(self, trace: RequestTrace, span: tuple[int, int]) -> None:
         for request in trace.faulted(*span):
@@ -125,3 +123,10 @@ class HitFinder:
         if time is not None:
             hits = self._of_timestamp[request.start_ts] if request.relayed else self._of_process[request.process]
             hits.append((time, fault, words))
+
+
+def _between(hits: list[_Hit], begin: int, end: float) -> list[_Hit]:
+    first = last = bisect.bisect_left(hits, begin, key=_TIME)
+    while last < len(hits) and hits[last][0] <= end:
+        last += 1
+    return hits[first:last]

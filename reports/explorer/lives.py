@@ -9,7 +9,10 @@ import enum
 from collections import Counter, defaultdict
 from collections.abc import Collection, Hashable, Sequence
 from itertools import pairwise
-from typing import Any, Final, NamedTuple
+from operator import itemgetter
+from typing import Any, Final
+
+import msgspec
 
 from quorumquake.harness.core.op import FAIL, OK
 from quorumquake.harness.core.text import printable
@@ -50,7 +53,7 @@ class RowCertainty(enum.IntEnum):
     NO_VERSION = 3  # the row of the operations that failed, or whose result is unknown
 
 
-class KeyWrite(NamedTuple):
+class KeyWrite(msgspec.Struct, frozen=True, gc=False):
     """A write; ``rank`` is its version number or commit timestamp, if it has one."""
 
     op: int
@@ -59,7 +62,7 @@ class KeyWrite(NamedTuple):
     rank: int | None
 
 
-class VersionRow(NamedTuple):
+class VersionRow(msgspec.Struct, frozen=True, gc=False):
     """A row in a key's version history: a version or a single event, with its writer and its readers."""
 
     text: str
@@ -92,23 +95,26 @@ class VersionHistory:
 
     def read_list(self, elements: list[Any]) -> None:
         """Keep the longest list that was read, and note a disagreement if the shorter is no prefix of it."""
-        short, self._longest = sorted((elements, self._longest), key=len)
+        short = elements
+        if len(elements) > len(self._longest):
+            short, self._longest = self._longest, elements
         if self._longest[: len(short)] != short:
             self.order = VersionOrdering.DISAGREE
 
     def rows(self) -> tuple[VersionOrdering, list[VersionRow]]:
         """Return what the order of this key's versions rests on, and table rows with their writers and readers."""
-        possible = Counter(write.version for write in self.writes if write.outcome != FAIL)
-        repeats = any(times > 1 for times in possible.values()) or None in possible  # None is also the initial version
+        writes = [write for write in self.writes if write.outcome != FAIL]
+        possible = {write.version for write in writes}
+        repeats = len(possible) < len(writes) or None in possible  # None is also the initial version
         if self.order is VersionOrdering.EVENTS or repeats:
             order = VersionOrdering.EVENTS
-            writes = [write for write in self.writes if write.outcome != FAIL]
             rows = self._events(writes)
         else:
-            seen = self.readers.keys() - possible.keys() - {None}  # a failed write counts if only it explains a read
+            seen = self.readers.keys() - possible - {None}  # a failed write counts if only it explains a read
             writes = [write for write in self.writes if write.outcome != FAIL or write.version in seen]
             order, rows = self._versions(writes)
-        if others := {*self.others, *(write.op for write in self.writes)} - {write.op for write in writes}:
+        others = {*self.others, *[write.op for write in self.writes if write.outcome == FAIL]}
+        if others := others - {write.op for write in writes}:
             rows.append(VersionRow("", NO_WRITER, RowCertainty.NO_VERSION, others))
         return order, rows
 
@@ -151,13 +157,11 @@ class VersionHistory:
         if order in (VersionOrdering.DISAGREE, VersionOrdering.UNPROVED):
             every.sort(key=lambda each: each.version not in self.ranks)
             return order, [self._row(each, RowCertainty.ORDERED) for each in every]
-        ranked = sorted((each for each in every if each.version in ranks), key=lambda each: ranks[each.version])
-        tied = {ranks[a.version] for a, b in pairwise(ranked) if ranks[a.version] == ranks[b.version] and a.op != b.op}
-        rows = [
-            self._row(each, RowCertainty.TIED if ranks[each.version] in tied else RowCertainty.ORDERED)
-            for each in ranked
-        ]
-        return order, rows + [self._row(each, RowCertainty.UNKNOWN) for each in every if each.version not in ranks]
+        ranked = [(ranks.get(each.version), each) for each in every]
+        known = sorted([(rank, each) for rank, each in ranked if rank is not None], key=itemgetter(0))
+        tied = {rank for (rank, a), (next_rank, b) in pairwise(known) if rank == next_rank and a.op != b.op}
+        rows = [self._row(each, RowCertainty.TIED if rank in tied else RowCertainty.ORDERED) for rank, each in known]
+        return order, rows + [self._row(each, RowCertainty.UNKNOWN) for rank, each in ranked if rank is None]
 
     def _row(self, write: KeyWrite, place: RowCertainty) -> VersionRow:
         return VersionRow(self.texts[write.version], write.op, place, self.readers.get(write.version, ()))
@@ -183,7 +187,9 @@ class VersionHistories(dict[Hashable, VersionHistory]):
 
 def identity(value: Any) -> Hashable:
     """Return a hashable key that is equal for equal JSON values. Unlike in Python, ``true`` differs from 1."""
-    return value if value is None or type(value) in (int, str) else (repr(value), printable(value, _NAME))
+    if type(value) is int or type(value) is str or value is None:
+        return value
+    return repr(value), printable(value, _NAME)
 
 
 def describe(token: Hashable, limit: int = 60) -> str:

@@ -5,7 +5,7 @@ Each line is one compressed block of JSON. The browser unpacks the first one, th
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -20,7 +20,6 @@ from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.request_trace import RequestTrace
-from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.reports.explorer.accesses import AccessCollector, Call, stores_of
 from quorumquake.reports.explorer.blocks import (
     BLOCK_OPS,
@@ -43,7 +42,7 @@ _IN_WINDOWS: Final = 40_000  # that are kept of a longer history
 _READ_BYTES: Final = 250_000_000  # of the history, which bounds the time and the memory for wide operations
 _OF_LOGS: Final = 0.06  # their share of the room
 _OF_QUOTED_LOGS: Final = 0.15  # the share that is left to the text of the page, if that quotes logs
-_PER_OPERATION, _PER_KEY = 30, 0.55  # bytes that an operation usually takes in the index and for each of its keys
+_PER_OPERATION, _PER_KEY = 36, 0.55  # bytes that an operation usually takes in the index and for each of its keys
 _SAMPLE: Final = 300  # operations
 
 
@@ -65,7 +64,7 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
     finder = HitFinder(scene.faults, extras.requests, extras.names, (int(history.time[0]), int(history.time[-1])))
     scene.notes += finder.notes
     every = find_invocations(history)
-    sample = _read(history, every[:: max(len(every) // _SAMPLE, 1)])
+    sample = list(_read(history, every[:: max(len(every) // _SAMPLE, 1)]))
     width = sum(len(printable(op.value, _READ_BYTES // 100)) + 100 for _, op in sample if op) // max(len(sample), 1)
     limit = min(OPERATIONS, _READ_BYTES // max(width, 1))
     moments, around = scene.moments()
@@ -91,10 +90,7 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         kept = select_operations(history, moments, scene.named_positions(), limit)
         left = room - sum(map(len, logs.values())) - len(kept.begins) * (_PER_OPERATION + keys * _PER_KEY)
         details = OperationBlocks(len(kept.begins), int(min(left, room * 0.7)), set(scene.named_positions()))
-        with no_garbage_collection():
-            index, blocks = _describe(
-                history, scene, kept, AccessCollector(sample), details, finder=finder, extras=extras
-            )
+        index, blocks = _describe(history, scene, kept, AccessCollector(sample), details, finder=finder, extras=extras)
         if kept.windows is not None:
             index["notes"].insert(0, _explain_windows(len(kept.begins), len(every), around))
         text = "\n".join([pack(shared | index), *blocks, *logs.values()])
@@ -110,11 +106,12 @@ def _explain_windows(kept: int, total: int, around: str) -> str:
     )
 
 
-def _read(history: History, begins: Longs) -> list[Call]:
+def _read(history: History, begins: Longs) -> Iterator[Call]:
+    """Decode one operation at a time, so that it stays in the processor's cache while it is used."""
     ends = history.pair[begins]
-    completions = iter(history.ops_at(ends[ends >= 0]))
-    pairs = zip(history.ops_at(begins), ends.tolist(), strict=True)
-    return [(invocation, next(completions) if end >= 0 else None) for invocation, end in pairs]
+    completions = history.ops_at(ends[ends >= 0])
+    for invocation, end in zip(history.ops_at(begins), ends.tolist(), strict=True):
+        yield invocation, next(completions) if end >= 0 else None
 
 
 def _describe(
@@ -139,7 +136,6 @@ def _describe(
     store_of: list[int] = []
     marks: list[int] = []
     for first in range(0, len(begins), BLOCK_OPS):
-        entries = []
         for invocation, completion in _read(history, begins[first : first + BLOCK_OPS]):
             last = completion or invocation
             trace = extras.traces.find(invocation, completion)
@@ -149,8 +145,8 @@ def _describe(
             exact = _exact_times(scene, invocation, completion) if scene.timed else {}
             hits = finder.of_operation(invocation, completion)
             marks.append(bool(hits.requests) + 2 * bool(hits.raft) if hits else 0)
-            entries.append(TimelineEntry(invocation, last, indices[-1], keys, trace.id if trace else "", exact, hits))
-        details.add(entries)
+            details.add(TimelineEntry(invocation, last, indices[-1], keys, trace.id if trace else "", exact, hits))
+        details.end_block()
     versions, first_keys = pack_versions(accesses.histories.values())
     numbers = {at: number for number, at in enumerate(begins.tolist()) if at in named}
     notes = list(scene.notes)
@@ -174,6 +170,7 @@ def _describe(
         "incidents": scene.describe_incidents(numbers),
         "proofs": scene.describe_proofs(numbers),
         "keys": accesses.histories.names(),
+        "fullReadSteps": np.diff(np.array(accesses.full_reads.ops, np.int64), prepend=0).tolist(),
         "firstKeys": first_keys,
         "blockOps": BLOCK_OPS,
     }

@@ -18,8 +18,11 @@ from quorumquake.reports.html import render_report
 from quorumquake.reports.node_logs import NodeLogs
 from tests.reports import made
 from tests.reports.browser import launch, settle, visit
+from tests.reports.test_explorer_data import serial
+from tests.reports.test_explorer_hits import request, under_fault
 from tests.reports.test_html_in_chromium import hostile_page
 from tests.support.needs import need_program
+from tests.support.request_traces import write_trace
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("chromium")]
 
@@ -168,6 +171,8 @@ def test_an_operation_of_a_proof_opens_with_all_that_is_known(browser, report):
     with visit(browser, report) as page:
         settle(page)
         assert not page.is_visible(".timeline")
+        first = page.inner_text("#x-panel h3")
+        assert (first, page.evaluate("scrollY"), address(page)) == (f"T{WRITE}", 0, {})
         page.locator(f".op a[href='#op={STALE}']").first.click()
         page.wait_for_selector(f"#x-panel h3:text-is('T{STALE}')")
         shown, trace = facts(page), trace_id("seed", STALE)
@@ -180,7 +185,7 @@ def test_an_operation_of_a_proof_opens_with_all_that_is_known(browser, report):
         assert page.locator("#explorer :is(img, svg, script)").count() == 0
         assert 0 <= page.locator("#x-chart").bounding_box()["y"] < 450
         page.go_back()
-        page.wait_for_selector("#x-panel h3", state="detached")
+        page.wait_for_selector(f"#x-panel h3:text-is('{first}')")
         page.goto(f"{report.as_uri()}#op=999&from=NaN&to=1e999&outcome=constructor")
         page.wait_for_selector("#x-status:text-is('The timeline has no operation 999.')")
         page.emulate_media(media="print")
@@ -217,6 +222,28 @@ def test_hostile_names_of_operations_faults_and_nodes_stay_text(browser, tmp_pat
             assert page.evaluate("document.getElementById('explorer').scrollWidth") < 360
             page.keyboard.press("n")
         assert facts(page)["process"] == "11"
+
+
+def test_the_panel_has_the_faults_that_hit_an_operation(browser, tmp_path):
+    folder = RunFolder(tmp_path)
+    write_trace(folder, [request(store=NODE, faults=(("delayed", 319),))])
+    folder.report.write_text(render_report(made.results(), under_fault(links=["kv1>*"]), folder=folder), "utf-8")
+    with visit(browser, f"{folder.report.as_uri()}#op=2") as page:
+        assert f"its Prewrite arrived 319 ms late ({NODE}, region 7, 3.000 s)" in text(page, "panel")
+        assert "raft-messages held 7 append from kv1 to any store, within 1.000 to 5.000 s" in text(page, "panel")
+        assert (page.is_visible("#x-request-mark"), page.is_visible("#x-raft-mark")) == (True, True)
+
+
+def test_the_life_of_an_account_has_the_reads_that_saw_no_change(browser, tmp_path):
+    old = [[account, 100, 0, 0, -1] for account in range(9)]
+    new = [[0, 99, 1, 1, 0], *old[1:]]
+    reads = [old, old, new, old[::-1], new, new[1:], old, old]
+    file = tmp_path / "report.html"
+    file.write_text(render_report(made.results(), serial(*[("read", {"read": each}) for each in reads])), "utf-8")
+    with visit(browser, f"{file.as_uri()}#key=0") as page:
+        settle(page)
+        rows = [row.locator("a").all_inner_texts() for row in page.locator("#x-life tbody tr").all()]
+        assert rows == [["#0", "#2", "#6", "#12", "#14"], ["#4", "#8"]]
 
 
 def test_without_scripts_the_picture_stays(browser, report):

@@ -57,6 +57,18 @@ function readLife([order, texts, places, writers, readers]) {
   return { order, versions };
 }
 
+/** Add the full reads that saw the same version as the one before. @param {Life} life @param {number[]} fullReads */
+function addRepeatedReads({ versions }, fullReads) {
+  const listedIn = new Map(versions.flatMap(({ readers }) => readers.map((op) => [op, readers])));
+  /** @type {number[] | undefined} */
+  let current;
+  for (const op of fullReads) {
+    if (listedIn.has(op)) current = listedIn.get(op);
+    else current?.push(op);
+  }
+  for (const { readers } of versions) readers.sort((a, b) => a - b);
+}
+
 /** @param {string} text the lines that payload.py wrote */
 export async function loadData(text) {
   const lines = text.split("\n");
@@ -81,6 +93,7 @@ export class Data {
     this.number = runningTotals(index.indexSteps);
     this.begin = runningTotals(index.beginSteps);
     this.end = index.length.map((length, op) => (length < 0 ? index.end : this.begin[op] + length));
+    this.fullReads = runningTotals(index.fullReadSteps);
     this.size = this.begin.length;
     this.#detailBlocks = Math.ceil(this.size / index.blockOps);
     this.proved = new Set([...index.proofs, ...index.incidents].flatMap((each) => each.ops));
@@ -119,6 +132,7 @@ export class Data {
     const number = this.index.firstKeys.findLastIndex((first) => first <= key);
     const block = /** @type {PackedLife[]} */ (await this.#block(this.#detailBlocks + number));
     const life = readLife(block[key - this.index.firstKeys[number]]);
+    addRepeatedReads(life, this.fullReads);
     this.#lives.set(key, life);
     return life;
   }

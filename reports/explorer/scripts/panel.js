@@ -139,7 +139,7 @@ export async function describeOperation(data, view, actions) {
     ),
     ...group("Keys", accesses.length ? [pairList("", accesses), ...others] : []),
     ...group(
-      "Faults at that time",
+      hits ? "Other faults at that time" : "Faults at that time",
       faults.slice(0, 20).map((fault) => paragraph(describeFault(data, fault))),
     ),
     ...group("As recorded", rest.length ? [pairList("x-raw", rest)] : []),

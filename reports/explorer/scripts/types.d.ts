@@ -72,6 +72,8 @@ interface Index {
   /** The operations of the story. The page opens with the first of them in the panel. */
   opening: number[];
   keys: string[];
+  /** The reads of full_reads.py. The life of a key lists one only if it saw another version than the one before. */
+  fullReadSteps: number[];
   /** The number of the first key in each block of keys. */
   firstKeys: number[];
   blockOps: number;
