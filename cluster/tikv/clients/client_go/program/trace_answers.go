@@ -4,6 +4,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"reflect"
 	"regexp"
 	"strings"
@@ -35,6 +36,9 @@ func answerOf(resp *tikvrpc.Response, err error) (a storeAnswer) {
 	if _, isUnsent := err.(unsent); isUnsent || err == errEnded {
 		return storeAnswer{failure: "NotSent", detail: err.Error()}
 	} else if err != nil {
+		for errors.Unwrap(err) != nil { // the outer errors begin with the store's address
+			err = errors.Unwrap(err)
+		}
 		return storeAnswer{failure: "NoAnswer", detail: err.Error()}
 	} else if resp == nil || resp.Resp == nil {
 		return storeAnswer{failure: "NoAnswer"}
