@@ -8,7 +8,6 @@ import fcntl
 from pathlib import Path
 from typing import Final
 
-from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import Clock
@@ -16,7 +15,6 @@ from quorumquake.harness.feature import Feature
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.trace_file import FILE_BYTES, Block, append_block, buffers_of, read_buffer
-from quorumquake.harness.workers.pool import WorkerPool
 
 UPKEEP_S: Final = 2.0
 
@@ -33,15 +31,18 @@ class RequestTracing(Feature):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.uses_library and spec.client != DEFAULT
+        return spec.uses_library and spec.client != "tikv-client"
 
     def join(self) -> bool:
+        from quorumquake.harness.workers.pool import WorkerPool  # noqa: PLC0415 (a check loads no client)
+
         if self.run.folder is None or not isinstance(self.run.workers, WorkerPool):
             return False
         self._folder = self.run.folder
         self._epoch = 0  # the newest one
         self._workers = self.run.workers
         self._workers.trace_requests(self._folder.requests)
+        self.settings.traces_requests = True
         return True
 
     def observe(self, op: Op) -> None:

@@ -81,7 +81,8 @@ class TracedRequest(msgspec.Struct, omit_defaults=True, gc=False):
         store: the address of the receiver.
         version, conf_ver: the region's epoch, as the sender knew it.
         faults: what we did to it, each with its milliseconds: ``delayed`` and ``late`` (by so much before ``sent``),
-            ``lost``, ``abandoned``, ``former-leader`` and ``brief-lock`` (the lifetime).
+            ``lost``, ``abandoned``, ``former-leader`` and ``brief-lock`` (the lifetime). If a former leader does not
+            serve a read, the library learns nothing of it, and the history notes no fault.
         dropped_before: how many requests of its sender the trace has left out since the previous one.
         answer: None if the client process ended first.
     """

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import errno
 import re
 from collections.abc import AsyncIterator, Callable, Iterable
@@ -81,7 +80,7 @@ class FeedWatch(Feature):
         choice = self.spec.cluster_choice
         async with contextlib.AsyncExitStack() as stack:
             record = FeedRecord(prefix_of(run.workload), self._open_record())
-            store = cast("FeedStore", self._connect(stack))
+            store = cast("FeedStore", await self._connect(stack))
             service = f"quorumquake-{record.prefix.split(b'/')[2].decode()}"
             hold = None if choice.owned else ServiceSafePoint(store, service, run.warn)
             connection = FeedConnection(
@@ -102,21 +101,16 @@ class FeedWatch(Feature):
         self._file = SharedFile(self._path)
         return self._file.append
 
-    def _connect(self, stack: contextlib.AsyncExitStack) -> Store:
+    async def _connect(self, stack: contextlib.AsyncExitStack) -> Store:
         """Return a client that uses neither the processes nor the proxy of the workload's clients."""
         run = self.run
         if run.workers is None:
             store = run.cluster.store("subscriber")
             stack.push_async_callback(store.close)
             return store
-        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (the check of a run loads no client)
-        from quorumquake.cluster.tikv.clients.client_go.store import GoStores  # noqa: PLC0415
+        from quorumquake.harness.workers.own_client import own_clients  # noqa: PLC0415 (a check loads no client)
 
-        assert run.folder is not None
-        access = dataclasses.replace(Access.of(self.spec), names=facilities_of(run.cluster).names)
-        stores = GoStores(run.cluster.pd_addresses, access=access)
-        stores.log = stack.enter_context(run.folder.clients.open("ab"))
-        stack.push_async_callback(stores.close)
+        stores = await stack.enter_async_context(own_clients(run))
         return stores.open()
 
     def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask:

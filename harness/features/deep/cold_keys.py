@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
 import hashlib
 import itertools
 import secrets
@@ -22,7 +21,6 @@ from quorumquake.checkers.store.cold_keys import ABSENT, DAMAGED, LONE_GET, LONE
 from quorumquake.cluster.api import LOGICAL_BITS, Store
 from quorumquake.cluster.api.errors import Aborted, KeyExists, LostValue, StoreError, TooOld
 from quorumquake.cluster.api.store import Compacts, ReadsReplicas
-from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.whole_run import why_reads_may_lag
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.generators import each, phases, time_limit, unless
@@ -237,16 +235,9 @@ class ColdKeys(Feature):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
-        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (the check of a run loads no client)
-        from quorumquake.cluster.tikv.clients.client_go.store import GoStores  # noqa: PLC0415
+        from quorumquake.harness.workers.own_client import own_clients  # noqa: PLC0415 (a check loads no client)
 
-        run = self.run
-        assert run.folder is not None
-        access = dataclasses.replace(Access.of(self.spec), names=facilities_of(run.cluster).names)
-        stores = GoStores(run.cluster.pd_addresses, access=access)
-        async with contextlib.AsyncExitStack() as stack:
-            stores.log = stack.enter_context(run.folder.clients.open("ab"))
-            stack.push_async_callback(stores.close)
+        async with own_clients(self.run) as stores:
             self._store = ColdStore(stores.open())
             if self._has_lone_key:
                 await split_off(self._store.lone_key, run.cluster.faults)

@@ -75,17 +75,13 @@ class Settling(Feature):
     async def _settle(self) -> SettleResult:
         """Wait for the regions and the locks, with a new client of client-go that no fault has touched."""
         from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check loads no client)
-        from quorumquake.cluster.tikv.clients.client_go.store import GoStores  # noqa: PLC0415
         from quorumquake.cluster.tikv.pd_api import PdApi  # noqa: PLC0415
         from quorumquake.harness.features.settling.regions import RegionProbe  # noqa: PLC0415
+        from quorumquake.harness.workers.own_client import own_clients  # noqa: PLC0415
 
         cluster = self.run.cluster
-        assert self.run.folder is not None
         access = Access.of(self.spec)
-        stores = await asyncio.to_thread(GoStores, cluster.pd_addresses, access=access)  # it may build the program
-        async with contextlib.AsyncExitStack() as stack:
-            stores.log = stack.enter_context(self.run.folder.clients.open("ab"))
-            stack.push_async_callback(stores.close)
+        async with own_clients(self.run) as stores, contextlib.AsyncExitStack() as stack:
             api = PdApi(cluster.pd_addresses, HTTP_S, access)
             stack.push_async_callback(api.close)
             http = await stack.enter_async_context(access.http_client(HTTP_S))
