@@ -99,6 +99,7 @@ async def try_clock(server):
 def main():
     netns.COMMAND_S = delay_queue.COMMAND_S = 120  # under emulation on a busy machine, Python takes seconds to start
     asyncio.run(try_networks(NetworkLab(3), every_setting="all" in sys.argv))
+    Path("/proc/sys/kernel/randomize_va_space").write_text("2")  # as usual, so that the clock fault must find the vDSO
     with subprocess.Popen(["sleep", "infinity"]) as server:
         try:
             asyncio.run(try_disk(server))

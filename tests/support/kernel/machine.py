@@ -10,6 +10,9 @@ from tests.support.needs import missing, need_program
 
 ROOT = Path(__file__).resolve().parents[3]
 
+# With random addresses, QEMU translates the code of a program again at each of its starts.
+_FASTER = "mitigations=off norandmaps cryptomgr.notests"
+
 # The kernel loads modules by the program in /proc/sys/kernel/modprobe, and they are not in their usual folder.
 _START = """\
 mount -t proc none /proc
@@ -43,7 +46,7 @@ def run_in_guest(folder, module, *arguments, limit_s):
     options = [
         *("-accel", "tcg", "-cpu", "max", "-smp", "1", "-m", "1G", "-nic", "none", "-nographic", "-no-reboot"),
         *("-kernel", kernel / "vmlinuz", "-initrd", kernel / "initrd"),
-        *("-append", f"console=ttyS0 quiet panic=-1 mitigations=off start={script}"),
+        *("-append", f"console=ttyS0 quiet panic=-1 {_FASTER} start={script}"),
         *("-virtfs", "local,path=/,mount_tag=machine,security_model=none,readonly=on,multidevs=remap"),
     ]
     done = subprocess.run([qemu, *options], stdin=subprocess.DEVNULL, capture_output=True, timeout=limit_s, check=False)
