@@ -100,6 +100,16 @@ class Bank(InEpochs):
         """Return the keys at which regions are split before the run."""
         return self._layout.split_keys()
 
+    def stored_key(self, key: Any, epoch: int) -> bytes | None:
+        """Return the key of an account in an epoch; None if there is no such account."""
+        return self._layout.key_in_epoch(key, epoch) if key in range(len(self._layout.keys)) else None
+
+    def keys_used_by(self, op: Op) -> tuple[list[Any], list[Any]]:
+        """Return the accounts that an operation wrote, and those that it asked for."""
+        if op.f == "transfer":
+            return [op.value["from"], op.value["to"]], [record[0] for record in op.value.get("read", ())]
+        return [], op.value["accounts"] if op.f == "readback" else list(range(len(self._layout.keys)))
+
     async def setup(self, store: Store) -> None:
         """Write the initial balances, and return once a read shows all accounts."""
         await open_accounts(store, self._layout, self._codec, self.set_up())

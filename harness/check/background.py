@@ -51,12 +51,14 @@ class EpochOutcome(msgspec.Struct):
         finding: the first anomaly in a sentence; empty unless the verdict is invalid.
         anomalies: the anomalies that make the epoch invalid.
         error: why the job was not done.
+        took_s: the CPU seconds of the job.
     """
 
     entries: int = 0
     finding: str = ""
     anomalies: list[Anomaly] = []
     error: str = ""
+    took_s: float = 0.0
 
 
 OnOutcome = Callable[[EpochOutcome], None]
@@ -130,16 +132,16 @@ def serve(connection: socket.socket, path: str, harness_pid: int, *features: str
     frames = Frames()
     while block := connection.recv(1 << 16):
         for message in frames.feed(block):
+            began_s = time.process_time()
             try:
                 outcome = _do(folder, features, msgspec.json.decode(message, type=EpochJob))
             except Exception as error:  # noqa: BLE001 (the harness says it, and checks the epoch again at the end)
                 outcome = EpochOutcome(error=describe(error)[0])
+            outcome.took_s = time.process_time() - began_s
             connection.sendall(frame(msgspec.json.encode(outcome)))
 
 
 def _do(folder: RunFolder, features: Sequence[str], job: EpochJob) -> EpochOutcome:
-    from quorumquake.reports.html import write_epoch_report  # noqa: PLC0415 (slow, and only this process needs it)
-
     check = Check(Features.named(read_spec(folder), features), deadline=time.process_time() + SEARCH_S)
     epoch = EpochFolder(folder, job.epoch)
     history = check.load(epoch)
@@ -147,6 +149,8 @@ def _do(folder: RunFolder, features: Sequence[str], job: EpochJob) -> EpochOutco
         return EpochOutcome()
     if not job.is_sealed:
         return _outcome(check.history(history, folder, is_whole=False), history.n)
+    from quorumquake.reports.html import write_epoch_report  # noqa: PLC0415 (slow, and only a sealed epoch needs it)
+
     checked = check_epoch(check, history, folder)
     with contextlib.suppress(EnvironmentFailure):  # a full disk must not hide an anomaly
         epoch.compress()

@@ -11,6 +11,7 @@ from quorumquake.harness.features.deep.feature import Deep
 from quorumquake.harness.features.deep.padding import LongValues, LostValues
 from quorumquake.harness.features.driver_limits import DriverLimits
 from quorumquake.harness.features.epochs.feature import Epochs
+from quorumquake.harness.features.evidence.feature import MvccEvidence
 from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.features.extension import Extension
 from quorumquake.harness.features.fail_fast import FailFast
@@ -39,6 +40,7 @@ FEATURES: list[type[Feature]] = [
     Deep,
     ColdKeys,
     Settling,  # after the features that add to the final phase, so that no transaction is open
+    MvccEvidence,  # before FeedWatch, which records the safe point that is left
     FeedWatch,  # after Settling, which writes; before LongValues, so that it records the bytes in the store
     FailFast,
     GiveUp,  # it must see the end of all that belongs to the main phase

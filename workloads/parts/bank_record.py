@@ -119,14 +119,17 @@ class AccountKeys(Keyspace):
 
     def __init__(self, run_id: str, accounts: int, epoch: int = 0) -> None:
         super().__init__("bank", run_id)
-        suffix = b"/%d/" % epoch if epoch else b""
-        self.keys = tuple(self.start + b"%08d%b" % (account, suffix) for account in range(accounts))
+        self.keys = tuple(self.key_in_epoch(account, epoch) for account in range(accounts))
         self._run_id = run_id
         self._account_of = {key: account for account, key in enumerate(self.keys)}
 
     def in_epoch(self, epoch: int) -> AccountKeys:
         """Return the keys of the same accounts for ``epoch``, a part of a long run that has keys of its own."""
         return AccountKeys(self._run_id, len(self.keys), epoch)
+
+    def key_in_epoch(self, account: int, epoch: int) -> bytes:
+        """Return the key that an account has in any epoch."""
+        return self.start + b"%08d" % account + (b"/%d/" % epoch if epoch else b"")
 
     def is_of_later_epoch(self, key: bytes) -> bool:
         """Whether ``key`` is the key of an account with the suffix of a later epoch."""

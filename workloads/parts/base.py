@@ -203,6 +203,19 @@ class TxnWorkload:
         """Return the keys at which regions are split before the run."""
         return self._keyspace.split_keys()
 
+    def stored_key(self, key: Any, epoch: int) -> bytes | None:  # noqa: ARG002
+        """Return the bytes under which the store has a key of the history; None if there can be no such key."""
+        try:
+            return self._keyspace.bytes_of(key)
+        except (TypeError, ValueError):
+            return None
+
+    def keys_used_by(self, op: Op) -> tuple[list[Any], list[Any]]:
+        """Return the keys that an operation wrote and those that it read, as far as this entry records them."""
+        transactions = transactions_in(op)
+        written = [key for notes in transactions for key in notes.get("written", ())]
+        return written, [key for notes in transactions for key, _ in notes.get("reads", ())]
+
     async def setup(self, store: Store) -> None:
         """Write the initial values; return once they are surely there."""
         initial = check_returned(self, "initial", "a dict of keys and their values", Mapping)

@@ -12,6 +12,7 @@ from __future__ import annotations
 import importlib
 import os
 import pkgutil
+import re
 import sys
 import traceback
 from collections.abc import Callable, Iterator, Mapping
@@ -33,6 +34,7 @@ from quorumquake.workloads.parts.class_checks import check_checkers, check_class
 
 GROUP: Final = "quorumquake.workloads"
 APPLICATION: Final = "application:"  # begins the value of --bug if it is a mistake of the application
+_PREFIX: Final = re.compile(rb"qq/[^/]+/[^/]+/")  # of a ``Keyspace``; all epochs share it
 
 
 class Traits(NamedTuple):
@@ -50,11 +52,19 @@ class Traits(NamedTuple):
     options: Mapping[str, Any] = {}
     may_be_collected: Callable[[History, Op], bool] = lambda _history, _op: False
     independent: Callable[[str, Any], Any] = lambda _f, value: value
+    stored_key: Callable[[Any, int], bytes | None] = lambda _key, _epoch: None
+    keys_used_by: Callable[[Op], tuple[list[Any], list[Any]]] = lambda _op: ([], [])
 
 
 def traits_of(workload: Workload | type[Workload]) -> Traits:
     """Return the optional attributes of a workload or its class, which need not derive from ``TxnWorkload``."""
     return Traits(**{name: getattr(workload, name) for name in Traits._fields if hasattr(workload, name)})
+
+
+def prefix_of(workload: Workload) -> bytes:
+    """Return the prefix of a workload's keys, which ends with the id of the run; empty if they have none."""
+    keys = (*workload.keys(), *workload.split_keys())
+    return next((found[0] for key in keys if (found := _PREFIX.match(key))), b"")
 
 
 def workload_class(name: str) -> type[Workload]:

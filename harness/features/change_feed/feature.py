@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import re
 from collections.abc import AsyncIterator, Callable, Iterable
 from functools import partial
 from typing import Any, Final, cast
@@ -27,16 +26,9 @@ from quorumquake.harness.features.change_feed.service_safe_point import NOTE, Se
 from quorumquake.harness.features.change_feed.store import RecordedStore, Recording
 from quorumquake.harness.features.change_feed.subscriber import Subscriber
 from quorumquake.harness.history.run_folder import FEED, RunFolder
-from quorumquake.workloads.parts.registry import traits_of
+from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
 POLL_NS: Final = 100 * MILLISECOND
-_PREFIX: Final = re.compile(rb"qq/[^/]+/[^/]+/")  # of a ``Keyspace``; all epochs share it
-
-
-def prefix_of(workload: Workload) -> bytes:
-    """Return the prefix of a workload's keys, which ends with the id of the run; empty if they have none."""
-    keys = (*workload.keys(), *workload.split_keys())
-    return next((found[0] for key in keys if (found := _PREFIX.match(key))), b"")
 
 
 class FeedWatch(Feature):

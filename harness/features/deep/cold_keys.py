@@ -86,7 +86,7 @@ class ColdStore:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._prefix = b"qq/cold-keys/%b/" % secrets.token_hex(6).encode()
-        self._keys = [self._prefix + b"key/%03d" % key for key in range(KEYS)]
+        self.keys = [self._prefix + b"key/%03d" % key for key in range(KEYS)]
         self._ballast = itertools.cycle(range(ALL_BALLAST))
         self.lone_key = self._prefix + b"lone/key/%d" % LONE_KEY
 
@@ -131,15 +131,15 @@ class ColdStore:
 
     async def _change(self, step: Step) -> None:
         txn = await self._store.begin("optimistic")
-        guard = self._keys[0]
+        guard = self.keys[0]
         await txn.get(guard)  # now it has its start_ts, which the checker needs to be below those of all later steps
         for key in step["keys"]:
             if step["do"] == "lock":
-                await txn.lock_keys([self._keys[key]])
+                await txn.lock_keys([self.keys[key]])
             elif step["do"] == "delete":
-                await txn.delete(self._keys[key])
+                await txn.delete(self.keys[key])
             else:
-                await txn.put(self._keys[key], value_of(key, step["id"]))
+                await txn.put(self.keys[key], value_of(key, step["id"]))
         if step["do"] != "rollback":
             await txn.commit()
             return
@@ -151,14 +151,14 @@ class ColdStore:
     async def _read(self, step: Step, ts: int) -> Step:
         values: Mapping[bytes, bytes]
         if step["do"] == "get":
-            read = await cast("ReadsReplicas", self._store).read_replica(step["replica"], self._keys, ts)
+            read = await cast("ReadsReplicas", self._store).read_replica(step["replica"], self.keys, ts)
             values = read.values
             stores = set(read.stores.values())
         else:
             snapshot = await self._store.snapshot(ts, step["from"])
-            values = dict(await snapshot.scan(self._keys[0], self._keys[-1] + b"\0", 2 * KEYS))
+            values = dict(await snapshot.scan(self.keys[0], self.keys[-1] + b"\0", 2 * KEYS))
             stores = {source.store for source in snapshot.read_sources}
-        versions = [version_of(key, values.get(name)) for key, name in enumerate(self._keys)]
+        versions = [version_of(key, values.get(name)) for key, name in enumerate(self.keys)]
         return {"stores": sorted(stores), "versions": versions}
 
 
@@ -241,6 +241,7 @@ class ColdKeys(Feature):
             self._store = ColdStore(stores.open())
             if self._has_lone_key:
                 await split_off(self._store.lone_key, run.cluster.faults)
+            self.settings.cold_keys = {**dict(enumerate(self._store.keys)), LONE_KEY: self._store.lone_key}
             yield
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:

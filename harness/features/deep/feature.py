@@ -191,7 +191,7 @@ def _draw_tick_ms(options: RunOptions) -> int:
 
 def _has_collected(history: History) -> bool:
     """Return whether the nemesis or a client has raised the safe point of garbage collection in this history."""
-    if any(op.f == COLLECT and "in_force" in op.value for op in history.nemesis_ops()):
+    if any(op.f == COLLECT and op.value.get("in_force") for op in history.nemesis_ops()):
         return True
     return "collect" in history.f_names and any(
         op.f == "collect" and isinstance(op.value, dict) and op.value.get("safe_point") for op in history.ops(OK_CODE)

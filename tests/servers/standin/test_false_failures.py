@@ -10,6 +10,8 @@ import pytest
 from quorumquake.cluster.tikv.clients.library import describe_library
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.mvcc_records import read_captures
+from quorumquake.harness.history.run_folder import RunFolder
 from tests.support.forked import quorumquake
 from tests.support.standin.processes import StandIn
 
@@ -43,6 +45,11 @@ def test_client_go_denies_a_commit_that_was_answered_with_stale_command(spoiled,
     assert {name for verdict in verdicts for name in verdict.get("counts", ())} == {"false-failure"}
     assert describe_library("client-go") in Path(summary["report"]).read_text()
     assert quorumquake("check", summary["run"]).returncode == ExitCode.ANOMALY
+
+    [capture] = read_captures(RunFolder(Path(summary["run"])))
+    denied = capture.keys[0]
+    [write] = [each for each in denied.replicas[0].writes if each.type == "Put"]
+    assert write.start_ts in denied.around
 
 
 @pytest.mark.parametrize("spoiled", ["lost-answers"], indirect=True)

@@ -18,8 +18,9 @@ const (
 	valueLog   = 64 << 20
 )
 
-// openStore opens the two databases below the data directory, recovers the locks and joins the cluster.
-func openStore(opts options, client pd.Client, now uint64) (*tikv.Server, error) {
+// openStore opens the two databases below the data directory, recovers the locks and joins the cluster. It gives
+// the data to the debug service.
+func openStore(opts options, client pd.Client, now uint64, debug *debugService) (*tikv.Server, error) {
 	dirs := map[string]string{}
 	for _, name := range []string{"kv", "raft", "snap"} {
 		dirs[name] = filepath.Join(opts.dataDir, name)
@@ -44,6 +45,7 @@ func openStore(opts options, client pd.Client, now uint64) (*tikv.Server, error)
 	if err := restoreLocks(bundle, raft); err != nil {
 		return nil, err
 	}
+	debug.data = bundle
 	engines := raftstore.NewEngines(bundle, raft, dirs["kv"], dirs["raft"])
 	return join(opts, dirs["snap"], engines, bundle, safePoint, client)
 }

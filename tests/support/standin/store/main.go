@@ -24,6 +24,7 @@ import (
 	"github.com/ngaut/unistore/pd"
 	"github.com/ngaut/unistore/tikv"
 	"github.com/pingcap/kvproto/pkg/deadlock"
+	"github.com/pingcap/kvproto/pkg/debugpb"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 	"github.com/pingcap/log"
@@ -71,7 +72,8 @@ func serve(opts options) error {
 		return err
 	}
 	listener.Close()
-	inner, err := openStore(opts, client, now)
+	debug := &debugService{}
+	inner, err := openStore(opts, client, now, debug)
 	if err != nil {
 		return err
 	}
@@ -87,6 +89,7 @@ func serve(opts options) error {
 	)
 	tikvpb.RegisterTikvServer(server, store{inner})
 	deadlock.RegisterDeadlockServer(server, inner)
+	debugpb.RegisterDebugServer(server, debug)
 	healthpb.RegisterHealthServer(server, health.NewServer()) // client-go never returns to a store without it
 	stopOnSignal(server)
 	return server.Serve(listener)

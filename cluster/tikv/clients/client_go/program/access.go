@@ -27,6 +27,7 @@ func useAccess(arguments []string) []string {
 	flags.BoolVar(&ownCluster, "own-cluster", false, "these programs may split and merge regions, and move leaders")
 	trace := flags.String("trace", "", "file to which the requests of all clients are appended")
 	tracesWire := flags.Bool("trace-wire", false, "also append the requests that another driver sends through the wire")
+	flags.BoolVar(&readsRecords, "records", false, "print the MVCC records of the keys that the standard input names")
 	known := names{}
 	flags.Func("name", "NAME=ADDRESS of a server that this machine does not know by its name", known.add)
 	flags.Parse(arguments)

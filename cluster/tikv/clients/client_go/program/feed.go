@@ -131,7 +131,7 @@ func (s *subscription) follow(address string, decoder feedDecoder) {
 
 // stream returns nil after it has queued an error of TiKV, or else the error of the connection.
 func (s *subscription) stream(address string, decoder feedDecoder) error {
-	conn, err := dialFeed(address)
+	conn, err := dialStore(address)
 	if err != nil {
 		return err
 	}
@@ -184,8 +184,8 @@ func (s *subscription) receive(ctx context.Context, _ *request, answer *reply) e
 	return nil
 }
 
-// dialFeed reaches a store as client-go does: with its certificates and its pings, and by the scheme of the detours.
-func dialFeed(address string) (*grpc.ClientConn, error) {
+// dialStore reaches a store as client-go does: with its certificates and its pings, and by the scheme of the detours.
+func dialStore(address string) (*grpc.ClientConn, error) {
 	certificates, err := config.GetGlobalConfig().Security.ToTLSConfig()
 	if err != nil {
 		return nil, err

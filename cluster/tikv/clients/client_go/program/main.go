@@ -40,6 +40,13 @@ func main() {
 		}
 		os.Exit(0)
 	}
+	if readsRecords {
+		if err := printRecords(strings.Split(arguments[0], ",")); err != nil {
+			fmt.Fprintln(os.Stderr, oneLine(err))
+			os.Exit(1)
+		}
+		return
+	}
 	useRoutes(arguments)
 	server := &server{replies: &replies{out: os.Stdout}, clients: map[uint64]*client{}, txns: map[uint64]*txn{}}
 	os.Stdout = os.Stderr // what a library prints must not get between the frames

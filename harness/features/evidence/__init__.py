@@ -1,0 +1,1 @@
+"""Saves TiKV's records of the keys of anomalies."""

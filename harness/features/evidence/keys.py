@@ -1,0 +1,141 @@
+"""Finds the keys that anomalies are about, and the timestamps at which their records matter.
+
+An anomaly has no field for keys, also none from a user's checker. So they come from its explanation, its incident, its
+operations and the trace of requests. A wrong guess costs a place in the list, and nothing else.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from quorumquake.checkers.store.cold_keys import CHANGED
+from quorumquake.harness.core.interfaces import Workload
+from quorumquake.harness.core.op import NEMESIS, Op, transactions_in
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.mvcc_records import KeyRecords
+from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.workloads.parts.registry import prefix_of, traits_of
+
+MOST_OPS: Final = 12  # of an anomaly
+MOST_TIMESTAMPS: Final = 24  # of a key
+
+_NUMBERS: Final = r"(\d{1,18}(?:(?:, | and )\d{1,18})*)\b(?! to \d)"  # one or a list, but no range
+_NAMED: Final = re.compile(rf"""\b(key|account|element)s? (?:{_NUMBERS}|["'](.+?)["'])""")
+_BELOW_PREFIX: Final = r"""(\d+/"[^"]*"|[\w/-]+)"""  # the rest of a stored key
+_TIMESTAMP: Final = re.compile(r"\b\d{18}\b")  # those of PD, until the year 2090
+_TIMESTAMP_FIELDS: Final = ("start_ts", "ts", "commit_ts", "for_update_ts")
+
+Names = dict[bytes, str]  # stored keys, with what the history calls them; empty if that is unknown
+
+
+class AnomalyCase(NamedTuple):
+    """An anomaly, with the entries of its operations and the keys of its incident."""
+
+    anomaly: Anomaly
+    entries: Sequence[Op]
+    incident_keys: Sequence[Any] = ()
+
+    @property
+    def epoch(self) -> int | None:
+        """The epoch whose history has the operations; None in a short run, and for the common history."""
+        return self.anomaly.epoch if isinstance(self.anomaly.epoch, int) else None
+
+
+def entries_of(anomaly: Anomaly, history: History | None) -> list[Op]:
+    """Return the last entry of each of an anomaly's first operations: its completion, if the history has one."""
+    if history is None:
+        return []
+    return [history.op(max(at, int(history.pair[at]))) for at in anomaly.ops[:MOST_OPS] if 0 <= at < history.n]
+
+
+class KeyFinder:
+    """Translates the anomalies of a run into stored keys. ``cold_keys`` are those of a deep run, by their numbers."""
+
+    def __init__(self, workload: Workload, trace: RequestTrace, cold_keys: Sequence[bytes] = ()) -> None:
+        self._workload = workload
+        self._traits = traits_of(workload)
+        self._prefix = prefix_of(workload)
+        self._trace = trace
+        self._cold_keys = cold_keys
+
+    def keys_of(self, cases: Iterable[AnomalyCase]) -> list[KeyRecords]:
+        """Return the keys of the anomalies, still without records. Keys that are only suspected come last."""
+        certain: list[KeyRecords] = []
+        suspected: list[KeyRecords] = []
+        for case in cases:
+            around = list(_timestamps_in(case))
+            ops = case.anomaly.ops[:MOST_OPS]
+            for keys, names in zip((certain, suspected), self._find(case), strict=True):
+                keys += [KeyRecords(key, name, around=around, ops=ops, epoch=case.epoch) for key, name in names.items()]
+        return merge_keys([*certain, *suspected])
+
+    def _find(self, case: AnomalyCase) -> tuple[Names, Names]:
+        """Return the keys that an anomaly names or writes; and if it names none, the others that may be involved."""
+        text = case.anomaly.explanation
+        if case.anomaly.name == CHANGED:
+            cold = {key: f"cold key {number}" for number, key in enumerate(self._cold_keys)}
+            named = {key: name for key, name in cold.items() if f"{name}," in text}
+            return named, {} if named else cold
+
+        uses = [self._traits.keys_used_by(op) for op in case.entries if op.process != NEMESIS]
+        written = self._stored(case, (key for keys, _ in uses for key in keys))
+        read = self._stored(case, (key for _, keys in uses for key in keys))
+        of_incident = self._stored(case, case.incident_keys)
+        used = written | read
+        named = self._named(case, used)
+        ranked = sorted(named, key=lambda key: key not in of_incident)
+        if not named:
+            ranked = [key for key in of_incident if key in used or not used]
+        names = named | of_incident | used
+        certain = {key: names.get(key, "") for key in (*ranked, *written, *self._prewritten(text))}
+        if named:
+            return certain, of_incident
+        if certain or read or not _TIMESTAMP.search(text):
+            return certain, of_incident | read
+        return {}, dict.fromkeys(self._workload.keys(), "")
+
+    def _named(self, case: AnomalyCase, used: Names) -> Names:
+        """Return the keys in the explanation. An account or an element counts only if an operation used such a key."""
+        text = case.anomaly.explanation
+        is_of_feed = case.anomaly.name.startswith("feed-")  # its checker omits the prefix
+        before = r"\bkey " if is_of_feed else re.escape(self._prefix.decode("latin-1"))
+        rests = re.findall(before + _BELOW_PREFIX, text.replace('\\"', '"')) if self._prefix else []
+        found = {self._prefix + rest.encode(): "" for rest in rests}
+        if found:
+            return found
+        for noun, numbers, word in _NAMED.findall(text):
+            keys = self._stored(case, [word] if word else map(int, re.findall(r"\d+", numbers)))
+            found |= {key: name for key, name in keys.items() if noun == "key" or key in used}
+        return found
+
+    def _prewritten(self, text: str) -> list[bytes]:
+        """Return the keys of the transactions whose start_ts a text names, such as the owner of a lock."""
+        named = [int(ts) for ts in _TIMESTAMP.findall(text)]
+        requests = self._trace.of_transactions(named) if named else []
+        return [key for each in requests if each.type == "Prewrite" and each.start_ts in named for key in each.keys]
+
+    def _stored(self, case: AnomalyCase, names: Iterable[Any]) -> Names:
+        epoch = case.epoch or max((op.epoch for op in case.entries), default=0)
+        return {key: str(name) for name in names if (key := self._traits.stored_key(name, epoch))}
+
+
+def merge_keys(keys: Iterable[KeyRecords]) -> list[KeyRecords]:
+    """Return each key once and without records, with the timestamps and operations of all its occurrences."""
+    merged: dict[bytes, KeyRecords] = {}
+    for each in keys:
+        first = merged.get(each.key, each)
+        around = list(dict.fromkeys([*first.around, *each.around]))[:MOST_TIMESTAMPS]
+        ops = list(dict.fromkeys([*first.ops, *each.ops])) if each.epoch == first.epoch else first.ops
+        merged[each.key] = KeyRecords(each.key, first.name or each.name, around=around, ops=ops, epoch=first.epoch)
+    return list(merged.values())
+
+
+def _timestamps_in(case: AnomalyCase) -> Iterator[int]:
+    yield from map(int, _TIMESTAMP.findall(case.anomaly.explanation))
+    for op in case.entries:
+        for details in (*transactions_in(op), op.value):
+            values = map(details.get, _TIMESTAMP_FIELDS) if isinstance(details, dict) else ()
+            yield from (ts for ts in values if type(ts) is int and 0 < ts < 1 << 63)

@@ -1,0 +1,143 @@
+"""Which keys get their records saved, and what a deep run does at its first anomaly."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from quorumquake.cluster.tikv.clients.client_go import build, mvcc
+from quorumquake.harness.check.stored_run import write_spec
+from quorumquake.harness.check.whole_run import check_run
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.op import OK, Op
+from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.features.evidence import early_check
+from quorumquake.harness.features.evidence.feature import MOST_KEYS, MvccEvidence
+from quorumquake.harness.features.evidence.keys import AnomalyCase, KeyFinder
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.mvcc_records import read_captures
+from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.harness.run.live import record_run
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.stored import check_of
+from quorumquake.workloads.parts.registry import make_workload
+from tests.harness.features.alone import alone
+from tests.support.request_traces import write_trace
+
+TS = 471474733239763168
+READ = Op(1, 0, 0, OK, "read", {"ts": TS + 1})
+TRANSFER = Op(3, 0, 1, OK, "transfer", {"from": 1, "to": 2}, ext={"start_ts": TS + 2, "commit_ts": TS + 3})
+WRITE = Op(3, 0, 1, OK, "pay", ext={"written": [5], "reads": [[6, None]]})
+
+
+def workload_of(name):
+    return make_workload(name, make_spec(name).workload_options, "id")
+
+
+def case(text, *entries, incident=(), **fields):
+    return AnomalyCase(
+        Anomaly(text.partition(":")[0], [op.index - 1 for op in entries], text, **fields), entries, incident
+    )
+
+
+@pytest.mark.parametrize(
+    ("workload", "found", "ends"),
+    [
+        ("bank", case("stale-read: of account 2", READ, TRANSFER), ["00000002", "00000001"]),
+        ("bank", case("G-single: account 1, account 2", TRANSFER, incident=[2]), ["00000002", "00000001"]),
+        ("bank", case("missing-account: accounts 3, 4 and 99", READ, epoch=2), ["00000003/2/", "00000004/2/"]),
+        ("bank", case("feed-wrong-copy: a read of key 00000006 returned"), ["00000006"]),
+        ("bank", case(f"unresolved-lock: of {TS} on key 'qq/bank/id/00000006'", READ), ["00000006", "primary"]),
+        ("bank", case("wrong-result: returned key 'theirs'"), []),
+        ("bank", case("cold-key-changed: found nothing in cold key 1, and not"), ["cold1"]),
+        ("bank", case("server-crash: kv1 panicked"), []),
+        ("scans", case("skipped-key: the scan of keys 27 to 59 skipped key 5"), ["05"]),
+        ("idempotent", case("stale-read: read key 'order 2' at", WRITE), ['0/"order 2"', "1/5"]),
+        ("idempotent", case("paid-twice: account 7 got", WRITE), ["1/5", "2/6"]),
+    ],
+)
+def test_the_keys_of_an_anomaly(workload, found, ends, tmp_path):
+    folder = RunFolder(tmp_path)
+    write_trace(folder, [TracedRequest("Prewrite", 1, start_ts=TS, keys=(b"primary",))])
+    keys = KeyFinder(workload_of(workload), RequestTrace(folder), [b"cold0", b"cold1"]).keys_of([found])
+    assert [each.key.decode().removeprefix(f"qq/{workload}/id/") for each in keys] == ends
+
+
+def test_a_wrong_total_has_all_accounts_after_those_that_are_known(tmp_path):
+    bank = workload_of("bank")
+    cases = [case("wrong-total: 99", READ, incident=[7]), case("lost-update: account 2", TRANSFER)]
+    keys = KeyFinder(bank, RequestTrace(RunFolder(tmp_path))).keys_of(cases)
+    assert [each.name for each in keys[:4]] == ["7", "2", "1", "0"]
+    assert {each.key for each in keys} == set(bank.keys())
+    assert (keys[1].around, keys[1].ops) == ([TS + 2, TS + 3, TS + 1], [2, 0])
+
+
+@pytest.fixture
+def evidence(monkeypatch):
+    """Return a function that makes the feature of a run that collects garbage, and whose PD is down."""
+
+    async def fail(*_):
+        raise EnvironmentFailure("PD is down")
+
+    def make(folder, workload="bank"):
+        cluster = SimpleNamespace(pd_addresses=[])
+        spec = make_spec(workload, cluster="docker", client="client-go")
+        feature = alone(MvccEvidence, spec, cluster=cluster, workload=workload_of(workload), folder=folder)
+        feature.settings.collects_garbage = True
+        feature.join()
+        return feature
+
+    monkeypatch.setattr(mvcc, "read_records", fail)
+    monkeypatch.setattr(build, "is_built", lambda: True)
+    monkeypatch.setattr(early_check, "LEAST_PAUSE_S", 0)
+    monkeypatch.setattr(early_check, "PAUSE_FACTOR", 0)
+    return make
+
+
+def test_the_safe_point_stops_only_for_an_anomaly_that_cannot_be_accepted(evidence, tmp_path):
+    feature = evidence(RunFolder(tmp_path))
+    feature.settings.explained = frozenset({"known"})
+    feature.on_anomaly(Anomaly("known", [], ""))
+    assert feature.limit_safe_point(5) == 5
+    feature.on_anomaly(Anomaly("new", [], ""))
+    assert feature.limit_safe_point(9) == 5
+
+
+def test_without_an_answer_the_file_has_the_first_keys_and_the_reason(evidence, tmp_path):
+    folder = RunFolder(tmp_path)
+    feature = evidence(folder, "set")
+    history = History.from_ops([READ.replace(type="invoke")], PlainEncoder())
+    asyncio.run(feature.after_check(Results(), history))
+    assert not folder.records.exists()
+
+    lost = Anomaly("lost", [], "keys " + ", ".join(map(str, range(MOST_KEYS + 3))))
+    asyncio.run(feature.after_check(Results(verdicts=[Verdict("set", False, [lost])]), history))
+    [capture] = read_captures(folder)
+    assert (len(capture.keys), capture.omitted_keys, capture.missing) == (MOST_KEYS, 3, "PD is down")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("epoch", "options"), [(None, {}), (1, {"epoch_size": 300})])
+def test_the_check_during_a_run_finds_the_keys_and_holds_the_safe_point(evidence, epoch, options, tmp_path):
+    spec = make_spec("bank", bug="skip-write-conflict", nemesis="none", seed=1, time_limit=6, **options)
+    plan = plan_run(spec)
+    folder = RunFolder(tmp_path)
+    write_spec(folder, plan.spec, plan.cluster, plan.trace_seed)
+    record_run(plan, folder)
+
+    feature = evidence(folder)
+    assert feature.limit_safe_point(5) == 5
+    feature.epoch_observer(epoch or 0)(READ)
+    asyncio.run(asyncio.wait_for(feature.background_task(SimpleNamespace(now=lambda: 7), 0), 300))
+    assert feature.limit_safe_point(9) == 5
+
+    asyncio.run(feature.after_check(*check_run(check_of(spec), folder, reuse=True)))
+    first, last = read_captures(folder)
+    key = first.keys[0]
+    assert (first.occasion, first.time, key.epoch) == ("first-anomaly", 7, epoch)
+    assert key.around
+    assert key.key.endswith(b"/1/") == bool(epoch)
+    assert key.key in {each.key for each in last.keys}
