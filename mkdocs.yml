@@ -99,6 +99,7 @@ nav:
       - reference/report.md
       - reference/run-folder.md
       - reference/request-trace.md
+      - reference/evidence.md
       - reference/reach.md
       - reference/performance.md
       - compatibility.md

@@ -25,6 +25,7 @@ MOST_TIMESTAMPS: Final = 24  # of a key
 _NUMBERS: Final = r"(\d{1,18}(?:(?:, | and )\d{1,18})*)\b(?! to \d)"  # one or a list, but no range
 _NAMED: Final = re.compile(rf"""\b(key|account|element)s? (?:{_NUMBERS}|["'](.+?)["'])""")
 _BELOW_PREFIX: Final = r"""(\d+/"[^"]*"|[\w/-]+)"""  # the rest of a stored key
+_HEXADECIMAL: Final = re.compile(r"\b(?:[0-9A-F]{2}){12,}\b")
 _TIMESTAMP: Final = re.compile(r"\b\d{18}\b")  # those of PD, until the year 2090
 _TIMESTAMP_FIELDS: Final = ("start_ts", "ts", "commit_ts", "for_update_ts")
 
@@ -103,13 +104,23 @@ class KeyFinder:
         is_of_feed = case.anomaly.name.startswith("feed-")  # its checker omits the prefix
         before = r"\bkey " if is_of_feed else re.escape(self._prefix.decode("latin-1"))
         rests = re.findall(before + _BELOW_PREFIX, text.replace('\\"', '"')) if self._prefix else []
-        found = {self._prefix + rest.encode(): "" for rest in rests}
+        found = {self._prefix + rest.encode(): "" for rest in rests} | dict.fromkeys(self._in_hexadecimal(text), "")
         if found:
             return found
         for noun, numbers, word in _NAMED.findall(text):
             keys = self._stored(case, [word] if word else map(int, re.findall(r"\d+", numbers)))
             found |= {key: name for key, name in keys.items() if noun == "key" or key in used}
         return found
+
+    def _in_hexadecimal(self, text: str) -> Iterator[bytes]:
+        """Yield the keys of the run in a message of TiKV, such as a panic. They may be encoded, and in a keyspace."""
+        from quorumquake.cluster.tikv.pd_api import decode_key  # noqa: PLC0415 (the check of a run loads no client)
+
+        for digits in _HEXADECIMAL.findall(text) if self._prefix else ():
+            logged = bytes.fromhex(digits)
+            for key in (logged, decode_key(logged.removeprefix(b"z"))):
+                if self._prefix in key:
+                    yield key[key.index(self._prefix) :]
 
     def _prewritten(self, text: str) -> list[bytes]:
         """Return the keys of the transactions whose start_ts a text names, such as the owner of a lock."""

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorumquake.cluster.tikv.clients.client_go import build, mvcc
+from quorumquake.cluster.tikv.pd_api import encode_key
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -54,6 +55,7 @@ def case(text, *entries, incident=(), **fields):
         ("bank", case("wrong-result: returned key 'theirs'"), []),
         ("bank", case("cold-key-changed: found nothing in cold key 1, and not"), ["cold1"]),
         ("bank", case("server-crash: kv1 panicked"), []),
+        ("bank", case(f"server-crash: key: {encode_key(b'x001qq/bank/id/00000003').hex().upper()}"), ["00000003"]),
         ("scans", case("skipped-key: the scan of keys 27 to 59 skipped key 5"), ["05"]),
         ("idempotent", case("stale-read: read key 'order 2' at", WRITE), ['0/"order 2"', "1/5"]),
         ("idempotent", case("paid-twice: account 7 got", WRITE), ["1/5", "2/6"]),
@@ -84,7 +86,7 @@ def evidence(monkeypatch):
 
     def make(folder, workload="bank"):
         cluster = SimpleNamespace(pd_addresses=[])
-        spec = make_spec(workload, cluster="docker", client="client-go")
+        spec = make_spec(workload, cluster="pd://127.0.0.1:1", client="client-go")
         feature = alone(MvccEvidence, spec, cluster=cluster, workload=workload_of(workload), folder=folder)
         feature.settings.collects_garbage = True
         feature.join()
@@ -120,18 +122,19 @@ def test_without_an_answer_the_file_has_the_first_keys_and_the_reason(evidence, 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("epoch", "options"), [(None, {}), (1, {"epoch_size": 300})])
+@pytest.mark.parametrize(("epoch", "options"), [(None, {}), (1, {"epoch_size": 100, "rate": 200})])
 def test_the_check_during_a_run_finds_the_keys_and_holds_the_safe_point(evidence, epoch, options, tmp_path):
-    spec = make_spec("bank", bug="skip-write-conflict", nemesis="none", seed=1, time_limit=6, **options)
+    spec = make_spec("bank", bug="skip-write-conflict", nemesis="none", seed=1, time_limit=3, **options)
     plan = plan_run(spec)
     folder = RunFolder(tmp_path)
     write_spec(folder, plan.spec, plan.cluster, plan.trace_seed)
     record_run(plan, folder)
+    assert folder.is_long == bool(epoch)
 
     feature = evidence(folder)
     assert feature.limit_safe_point(5) == 5
     feature.epoch_observer(epoch or 0)(READ)
-    asyncio.run(asyncio.wait_for(feature.background_task(SimpleNamespace(now=lambda: 7), 0), 300))
+    asyncio.run(asyncio.wait_for(feature.background_task(SimpleNamespace(now=lambda: 7), 0), 120))
     assert feature.limit_safe_point(9) == 5
 
     asyncio.run(feature.after_check(*check_run(check_of(spec), folder, reuse=True)))

@@ -48,6 +48,7 @@ class Cluster(StandIn):
     def await_commit(self, key, ts):
         for _ in range(100):
             replicas = self.read(WantedKey(key)).keys[0].replicas
+            assert not any(each.missing for each in replicas), replicas
             if [each.writes[0].commit_ts for each in replicas if each.writes] == [ts] * 3:
                 return
             time.sleep(0.2)

@@ -10,7 +10,10 @@ import (
 
 // likeTiKV lets pessimistic locks behave as client-go expects it of a current TiKV: see lockStream.
 func likeTiKV(server interface{}, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	return next(server, lockStream{stream, server.(tikvpb.TikvServer)})
+	if kv, ok := server.(tikvpb.TikvServer); ok {
+		stream = lockStream{stream, kv}
+	}
+	return next(server, stream)
 }
 
 type lockStream struct {
