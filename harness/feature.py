@@ -57,7 +57,7 @@ class Settings:
     optional_modes: tuple[str, ...] = ()  # ways to commit and to read that the run tries, but does not require
     counts_modes: bool = False  # the results count the ways to commit and to read, even if none is required
     explained: frozenset[str] = frozenset()  # checkers explain more than the first anomalies of these names
-    cold_keys: Sequence[bytes] = ()  # the rarely written keys beside the workload, once the cluster serves
+    cold_keys: Mapping[int, bytes] = field(default_factory=dict)  # of a deep run, by number; set when it begins
 
 
 class AddedFaults(NamedTuple):

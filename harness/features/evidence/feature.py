@@ -138,7 +138,7 @@ class MvccEvidence(Feature):
         facilities = facilities_of(self.run.cluster)
         access = dataclasses.replace(Access.of(self.spec), names=facilities.names)
         pads = bool(self.spec.padded_to)
-        cold = self.settings.cold_keys
+        cold = self.settings.cold_keys.values()
         wanted = [mvcc.WantedKey(each.key, each.around, pads and each.key not in cold) for each in capture.keys]
         found = await mvcc.read_records(self.run.cluster.pd_addresses, access, mvcc.RecordsQuery(wanted))
         keys = []

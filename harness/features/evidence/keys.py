@@ -7,7 +7,7 @@ operations and the trace of requests. A wrong guess costs a place in the list, a
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from quorumquake.checkers.store.cold_keys import CHANGED
@@ -55,7 +55,7 @@ def entries_of(anomaly: Anomaly, history: History | None) -> list[Op]:
 class KeyFinder:
     """Translates the anomalies of a run into stored keys. ``cold_keys`` are those of a deep run, by their numbers."""
 
-    def __init__(self, workload: Workload, trace: RequestTrace, cold_keys: Sequence[bytes] = ()) -> None:
+    def __init__(self, workload: Workload, trace: RequestTrace, cold_keys: Mapping[int, bytes]) -> None:
         self._workload = workload
         self._traits = traits_of(workload)
         self._prefix = prefix_of(workload)
@@ -77,7 +77,7 @@ class KeyFinder:
         """Return the keys that an anomaly names or writes; and if it names none, the others that may be involved."""
         text = case.anomaly.explanation
         if case.anomaly.name == CHANGED:
-            cold = {key: f"cold key {number}" for number, key in enumerate(self._cold_keys)}
+            cold = {key: f"cold key {number}" for number, key in self._cold_keys.items()}
             named = {key: name for key, name in cold.items() if f"{name}," in text}
             return named, {} if named else cold
 
