@@ -231,8 +231,6 @@ def _solve(left: Mapping[str, int], guesses: Sequence[_Guess]) -> list[_Guess] |
     Raises:
         Undecided: the search takes too long.
     """
-    from scipy.optimize import Bounds, LinearConstraint, milp  # noqa: PLC0415 (it would slow every command)
-
     if not any(left.values()):
         return []
     groups: dict[Any, list[_Guess]] = {}  # by effect, since the choice within a group changes nothing

@@ -240,7 +240,7 @@ class ColdKeys(Feature):
         async with own_clients(self.run) as stores:
             self._store = ColdStore(stores.open())
             if self._has_lone_key:
-                await split_off(self._store.lone_key, run.cluster.faults)
+                await split_off(self._store.lone_key, self.run.cluster.faults)
             self.settings.cold_keys = {**dict(enumerate(self._store.keys)), LONE_KEY: self._store.lone_key}
             yield
 
