@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
+	"syscall"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/errorpb"
@@ -17,7 +19,7 @@ import (
 )
 
 // stalledTracer returns a tracer whose pages are never saved.
-func stalledTracer(t *testing.T) *tracer {
+func stalledTracer(t testing.TB) *tracer {
 	buffer := &pagedBuffer{path: filepath.Join(t.TempDir(), "trace")}
 	if err := buffer.open(); err != nil {
 		t.Fatal(err)
@@ -126,4 +128,33 @@ func TestAFaultOfTheMappedMemoryBecomesANote(t *testing.T) {
 	if stored, _ := os.ReadFile(trace.buffer.path); bytes.Count(stored, []byte("could not record")) != 1 {
 		t.Errorf("the trace has %q", stored)
 	}
+}
+
+// BenchmarkTrace measures the CPU time for the requests of a transaction of benchmarks/bench_trace.py, up to the file.
+func BenchmarkTrace(b *testing.B) {
+	cpuNS := func() int64 {
+		var used syscall.Rusage
+		_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used)
+		return used.Utime.Nano() + used.Stime.Nano()
+	}
+	trace := stalledTracer(b)
+	go trace.buffer.savePages()
+	before := cpuNS()
+	for ts := uint64(1) << 58; b.Loop(); ts += 1 << 18 {
+		from := &sender{began: monotonicNS(), startTS: ts}
+		trace.begin(from)
+		keys := [][]byte{fmt.Appendf(nil, "qq/bench/%040x", ts%97), fmt.Appendf(nil, "qq/bench/%040x", ts%89)}
+		prewrite := &kvrpcpb.PrewriteRequest{PrimaryLock: keys[0], StartVersion: ts}
+		for _, key := range keys {
+			traceCall(trace, from, tikvrpc.CmdGet, &kvrpcpb.GetRequest{Key: key, Version: ts}, &kvrpcpb.GetResponse{})
+			prewrite.Mutations = append(prewrite.Mutations, &kvrpcpb.Mutation{Key: key})
+		}
+		commit := &kvrpcpb.CommitRequest{Keys: keys, StartVersion: ts, CommitVersion: ts + 1}
+		traceCall(trace, from, tikvrpc.CmdPrewrite, prewrite, &kvrpcpb.PrewriteResponse{})
+		traceCall(trace, from, tikvrpc.CmdCommit, commit, &kvrpcpb.CommitResponse{})
+		for len(trace.buffer.free) == 0 { // a dropped request would cost less
+			runtime.Gosched()
+		}
+	}
+	b.ReportMetric(float64(cpuNS()-before)/float64(b.N), "cpu-ns/op")
 }
