@@ -38,6 +38,7 @@ def time_writing(folder: RunFolder) -> None:
 def time_opening(browser: Browser, file: Path) -> tuple[float, float]:
     """Return the seconds until the timeline is drawn, and the CPU seconds of the page's process."""
     with browser.new_context() as context:
+        context.set_default_timeout(300_000)  # ms; a busy machine gives a bad figure instead of an error
         page = context.new_page()
         session = context.new_cdp_session(page)
         session.send("Performance.enable")

@@ -64,7 +64,8 @@ def lists(draw: random.Random, length: int, lost: int) -> Iterator[Call]:
             ext["written"].append(key)
             writers[key] = writer
         if number == lost:
-            steps += [["append", keys[0], 0], ["r", keys[0], [*active[keys[0]], 0]]]  # no later read has it
+            newest = max(active)  # many reads of it follow, and none has this element
+            steps += [["append", newest, 0], ["r", newest, [*active[newest], 0]]]
         for key in [key for key in active if len(active[key]) >= length]:
             active[max(active) + 1] = []
             del active[key]

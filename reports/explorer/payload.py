@@ -42,7 +42,7 @@ _IN_WINDOWS: Final = 40_000  # that are kept of a longer history
 _READ_BYTES: Final = 250_000_000  # of the history, which bounds the time and the memory for wide operations
 _OF_LOGS: Final = 0.06  # their share of the room
 _OF_QUOTED_LOGS: Final = 0.15  # the share that is left to the text of the page, if that quotes logs
-_PER_OPERATION, _PER_KEY = 36, 0.55  # bytes that an operation usually takes in the index and for each of its keys
+_PER_OPERATION, _PER_KEY = 30, 0.55  # bytes that an operation usually takes in the index and for each of its keys
 _SAMPLE: Final = 300  # operations
 
 
