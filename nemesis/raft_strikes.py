@@ -40,6 +40,7 @@ class TriggeredHold(Triggered):
     kind = "raft-hold"
     first_percent = 20
     every_ns = 15 * SECOND
+    slows = False  # it holds only one region, so aimed faults need not wait
     holds_ms = (500, 2_000, 5_000)
 
 

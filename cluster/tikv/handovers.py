@@ -50,13 +50,16 @@ class Handovers:
     async def hand_over(self, key: bytes, store: str) -> Evidence:
         """Make ``store`` the leader of a key's region; return whether PD confirms that, with details.
 
-        If the store has no replica, it first replaces one, preferably a follower in its zone.
+        If the store has no replica, it first replaces one, preferably a follower in its zone. PD takes only one order
+        for a region, so this cancels any other: a hand-over has only a moment, and ``churn`` orders again soon.
         """
         stores = {each.id: each for each in await self._api.stores()}
         region = await self._api.region_of(key)
         next_leader = next((each for each in stores.values() if self._name_at(each.address) == store), None)
         if region is None or next_leader is None:
             raise PdError(f"PD does not know the region, or {store}")
+        if region.id in await self._api.moving_regions():
+            await self._api.withdraw(region.id)
         if is_new := next_leader.id not in region.stores:
             of_zone = [each for each in region.stores if stores[each].zone == next_leader.zone] or region.stores
             leaving = min(of_zone, key=lambda each: each == region.leader)
