@@ -36,6 +36,7 @@ from quorumquake.reports.story.versions import KeyVersions
 from quorumquake.reports.wording import describe_anomaly, exits_in, leading_anomaly
 
 _TIMESTAMP: Final = re.compile(r"\btransaction (\d{1,19})\b")  # in the explanation of a library's mistake
+_BEFORE_NS: Final = 5 * SECOND  # how long before the first transaction a fault may count
 _TABLES: Final = 2
 _EVENTS: Final = 60
 _ELECTIONS: Final = 3  # that the short version shows
@@ -126,7 +127,9 @@ class _Evidence:
             story.missing.append(f"Of {len(requests.all):,} requests, the table has the first and the central ones.")
 
         stores = {record.names.store(each) for each in (*requests.on_key(), *cited)}
-        touching, story.coinciding = split_faults(in_force(faults_of(common), self._begin, self._end), regions, stores)
+        since = min([self._begin, *(step.time for step in steps)])  # a clue may cite an earlier change of leaders
+        faults = in_force(faults_of(common), max(since, self._begin - _BEFORE_NS), self._end)
+        touching, story.coinciding = split_faults(faults, regions, stores)
         story.touching = [*(request_faults(record, cited) if requests.all else story.touching), *touching]
 
         words = [*map(str, self._timestamps), *(f"key={each.encoded}" for _, each in saved if each.encoded)]

@@ -41,7 +41,7 @@ def split_faults(
         hits_stores = not aimed_at or fault.kind in _OF_WHOLE_STORES
         told = StoryFault(fault.kind, fault_sentence(fault))
         if own := [region for region in aimed_at if region in regions]:
-            of_regions.append(StoryFault(fault.kind, told.sentence.replace("A region ", f"Region {own[0]} ", 1)))
+            of_regions.append(StoryFault(fault.kind, f"{told.sentence.removesuffix('.')} (region {own[0]})."))
         elif hits_stores and any(target in stores for target in fault.targets):
             of_stores.append(told)
         else:

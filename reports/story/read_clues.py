@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from quorumquake.harness.core.text import duration, instant
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.story.clues import Clue, Record, rolls_back, snapshot_clues
-from quorumquake.reports.story.events import Change
+from quorumquake.reports.story.events import Change, RegionEvent
 from quorumquake.reports.story.requests import ended
 
 
@@ -53,7 +53,17 @@ def _kind_of_read(record: Record, read: TracedRequest) -> Clue:
     observed = f"{store} answered {record.title(read)} at {instant(ended(read))}, as {kind}."
     if leader := record.last(Change.LEADS, ended(read), region=read.region):
         observed += f" The newest leader of region {read.region} was {leader.node}, since {instant(leader.time)}."
-    return Clue(observed, inferred)
+    if resigned := _stepped_down(record, read):
+        observed += f" {store} had led the region, and stepped down at {instant(resigned.time)}."
+    return Clue(observed, inferred, (resigned,))
+
+
+def _stepped_down(record: Record, read: TracedRequest) -> RegionEvent | None:
+    """Return when the store of a read had stepped down as leader, unless it was elected again."""
+    store = record.names.store(read)
+    resigned = record.last(Change.FOLLOWS, read.sent, node=store, region=read.region)
+    elected = record.last(Change.LEADS, ended(read), node=store, region=read.region)
+    return resigned if resigned and (elected is None or elected.time < resigned.time) else None
 
 
 def _former_leader(record: Record, read: TracedRequest) -> Iterator[Clue]:
@@ -65,8 +75,10 @@ def _former_leader(record: Record, read: TracedRequest) -> Iterator[Clue]:
     observed = f"{store} had been replaced as leader {duration(read.sent - heir.time)} before the read was sent."
     inferred = f"{store} seems to have served the read from a leader's lease that"
     order = record.last(Change.HANDS_OVER, read.sent, node=store, region=read.region)
-    if order and (own is None or own.time < order.time):
-        observed += f" It had itself told another replica to take over, at {instant(order.time)}."
+    if _stepped_down(record, read):
+        yield Clue(observed, f"{inferred} did not end, not even when it stepped down.", (heir,))
+    elif order and (own is None or own.time < order.time):
+        observed += f" It had itself told another replica to take over, at {instant(order.time)}, but not stepped down."
         yield Clue(observed, f"{inferred} it had to give up at the transfer.", (order, heir))
     else:
         yield Clue(f"{observed} Its log has no transfer of leadership.", f"{inferred} should have expired.", (heir,))
@@ -133,8 +145,22 @@ def _read_before_lock(record: Record, read: TracedRequest, prewrite: TracedReque
         inferred = f"By the order of sending, the read seems to have {likely}. It may also have {other}."
     if read.type == "PessimisticLock" or not 0 < _chosen_ts(prewrite) <= read.start_ts:
         return Clue(observed)
+    if "replica-read" in read.modes and read.store != prewrite.store:
+        inferred = _read_index_words(record, read, prewrite)
     name = "one-phase commit_ts" if prewrite == record.requests.commit else "min_commit_ts for the async commit"
     return Clue(f"{observed} {store} chose a {name} that is not above the read's timestamp.", inferred)
+
+
+def _read_index_words(record: Record, read: TracedRequest, prewrite: TracedRequest) -> str:
+    """Say what it suggests if a follower misses a write whose prewrite was not complete when the read was sent."""
+    store = record.names.store(read)
+    rule = "A follower must get a read index, for which the leader raises max_ts and checks its locks in memory."
+    local = "answered locally without one, as if it held a leader's lease"
+    early = "answered before it had applied the log up to that index"
+    if ended(read) <= prewrite.sent:  # there was nothing to apply yet
+        return f"{rule} {store} seems to have {local}, or the leader did not raise max_ts."
+    likely, other = (local, early) if ended(read) < ended(prewrite) else (early, local)
+    return f"{rule} {store} seems to have {likely}. It may also have {other}."
 
 
 def _relative(time: int, other: int) -> str:

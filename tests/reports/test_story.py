@@ -18,6 +18,7 @@ ASYNC = request("Prewrite", 300, {"min_commit_ts": COMMIT_TS}, modes=("async",))
 TWO_PHASE = request("Prewrite", 300)
 COMMIT = request("Commit", 800, commit_ts=COMMIT_TS)
 ELECTED = "became leader at term 7"
+RESIGNED = "became follower at term 7, from_role=Leader"
 OLD, DUE = WriteRecord("Put", OLD_TS, OLD_TS + 1), WriteRecord("Put", START_TS, COMMIT_TS)
 
 
@@ -53,7 +54,12 @@ CAUSES = {
     "seems to have passed the lock": ([ASYNC, request("Get", 303)], []),
     "raise its max_ts from PD": ([request("Get", 200, store="kv2"), ASYNC], [(250, "kv1", ELECTED)]),
     "safe timestamp": ([ASYNC, request("Get", 400, modes=("stale-read",))], []),
-    "read index": ([ASYNC, request("Scan", 400, store="kv2", modes=("replica-read",))], [(9, "kv1", ELECTED)]),
+    "answered locally": ([request("Get", 200, store="kv2", modes=("replica-read",)), ASYNC], []),
+    "when it stepped down": (
+        [ASYNC, request("Get", 400, store="kv2")],
+        [(250, "kv1", ELECTED), (260, "kv2", RESIGNED)],
+    ),
+    "must apply the log": ([ASYNC, request("Scan", 400, store="kv2", modes=("replica-read",))], [(9, "kv1", ELECTED)]),
     "should have expired": ([ASYNC, request("Get", 400, store="kv2")], [(250, "kv1", ELECTED)]),
     "give up at the transfer": (
         [ASYNC, request("Get", 400, store="kv2")],
