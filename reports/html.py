@@ -62,7 +62,7 @@ from quorumquake.reports.sections import (
 )
 from quorumquake.reports.statistics import Overview, begin_of_epoch, completed, overview
 from quorumquake.reports.story.build import build_story
-from quorumquake.reports.story.summary import leads
+from quorumquake.reports.story.summary import leads, without_suspects
 from quorumquake.reports.timeline import draw_timeline, window_around
 
 _TEMPLATES: Final = Path(__file__).parent / "templates"
@@ -244,6 +244,7 @@ def _render(
         content = template.render({"seen": seen, **section.values})
         placed[section.place].append((section, Markup(content.rstrip())))  # noqa: S704 (escaped)
     story_leads = leads(values["story"], results)
+    results = without_suspects(results) if story_leads else results
     return render_page(
         "report",
         wording.headline(results),

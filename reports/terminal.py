@@ -44,7 +44,7 @@ from quorumquake.reports.model_table import as_text, boundary, boundary_words, p
 from quorumquake.reports.reach import missed_line, reach_lines
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.story.model import Story
-from quorumquake.reports.story.summary import leads, story_entries, without_coincidences
+from quorumquake.reports.story.summary import leads, story_entries, without_suspects
 from quorumquake.reports.upgrade import anomaly_words, placed, upgrade_lines
 from quorumquake.reports.wording import (
     anomaly_counts,
@@ -163,9 +163,10 @@ def run_text(
 ) -> str:
     """Return the outcome of a run, with the paths of its report and of its folder if it has them."""
     page = Page()
-    page.verdict(f"{headline(results)} {_exit_code(results)}", code_of(results.valid))
     told = results.anomalies()[story.anomaly] if story and leads(story, results) else None
-    page.add(summary(without_coincidences(results) if told else results, seen))
+    results = without_suspects(results) if told else results
+    page.verdict(f"{headline(results)} {_exit_code(results)}", code_of(results.valid))
+    page.add(summary(results, seen))
     page.add(left_out_words(results.left_out or ()))
     page.add(missed_line(results))
     _add_story(page, story)

@@ -52,7 +52,8 @@ def _kind_of_read(record: Record, read: TracedRequest) -> Clue:
         kind = "a locking read"
     observed = f"{store} answered {record.title(read)} at {instant(ended(read))}, as {kind}."
     if leader := record.last(Change.LEADS, ended(read), region=read.region):
-        observed += f" The newest leader of region {read.region} was {leader.node}, since {instant(leader.time)}."
+        since = instant(leader.time) if leader.time >= 0 else "the set-up"
+        observed += f" The newest leader of region {read.region} was {leader.node}, since {since}."
     if resigned := _stepped_down(record, read):
         observed += f" {store} had led the region, and stepped down at {instant(resigned.time)}."
     return Clue(observed, inferred, (resigned,))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -12,6 +13,7 @@ from quorumquake.reports.story.model import Story
 
 _OBSERVED: Final = 3
 _FAULTS: Final = 2
+_SUSPECT: Final = re.compile(r"; \S+ took part in [^;.]*")
 
 
 def leads(story: Story | None, results: Results) -> bool:
@@ -19,9 +21,15 @@ def leads(story: Story | None, results: Results) -> bool:
     return story is not None and story.has_evidence and results.valid is False
 
 
-def without_coincidences(results: Results) -> Results:
-    """Return the results without the faults that only happened at the time of each incident."""
-    return replace(results, incidents=[replace(each, coincides=[]) for each in results.incidents])
+def without_suspects(results: Results) -> Results:
+    """Return the results without the faults and stores that incidents only suspect, because a story is more exact."""
+    incidents = []
+    for incident in results.incidents:
+        sentence, suspects = _SUSPECT.subn("", incident.sentence)
+        incidents.append(
+            replace(incident, sentence=sentence, details=[] if suspects else incident.details, coincides=[])
+        )
+    return replace(results, incidents=incidents)
 
 
 def story_entries(story: Story) -> Iterator[tuple[str, str]]:

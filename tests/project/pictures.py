@@ -17,7 +17,7 @@ MARGIN_PX = 12
 
 
 def take_pictures(chromium: str, folder: Path) -> None:
-    """Carry out the run that ``how-to/invalid-run.md`` explains, and save three parts of its report in ``folder``."""
+    """Carry out a simulated run with a planted bug, and save three parts of its report in ``folder``."""
     with tempfile.TemporaryDirectory() as runs:
         finished = qq.run(qq.plan_run(qq.make_spec("bank", bug="minority-leader", seed=1, out=runs)))
         with launch(chromium) as browser, visit(browser, finished.folder.report, viewport=WIDE) as page:

@@ -67,7 +67,9 @@ class Finding:
 
     def results(self) -> Results:
         proof = list(range(len(self.anomalies)))
-        incident = Incident("stale-reads", "1 read was stale.", coincides=["kv9 was killed."], proof=proof, count=1)
+        incident = Incident(
+            "stale-reads", "1 read was stale; kv9 took part in it.", coincides=["kv9 was killed."], proof=proof, count=1
+        )
         verdict = Verdict("servers" if self.details else "bank", False, self.anomalies, details=self.details)
         return Results(1, "judged", False, 1, "docker", "bank", verdicts=[verdict], incidents=[incident])
 
