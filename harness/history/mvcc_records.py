@@ -96,6 +96,7 @@ class ReplicaRecords(msgspec.Struct, frozen=True, omit_defaults=True):
     Attributes:
         node: the name of the store in the run, or else its address.
         missing: why the records could not be read; empty if they were.
+        lock: never a pessimistic lock that the leader keeps only in memory.
         writes: the newest first. Of many, the newest, the oldest and those around the timestamps of the anomalies.
         cut: why the store was asked only for a part of the records; empty if it was asked for all.
         region: the replica's own view.

@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from quorumquake.cluster.api import COLLECT_GARBAGE
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import load_common
@@ -26,6 +27,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Occasion
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.workloads.parts.registry import traits_of
 
 MOST_KEYS: Final = 64
 MOST_ANOMALIES: Final = 40
@@ -71,8 +73,9 @@ class MvccEvidence(Feature):
         try:
             await self._early.wait_for_anomaly()
             anomalies = list(self._early.found)
-            notice = f"{anomalies[0].name} was detected at {instant(self._now())}, so the run stopped raising the "
-            notice += "safe point to keep the evidence"
+            notice = f"{anomalies[0].name} was detected at {instant(self._now())}"
+            if COLLECT_GARBAGE not in traits_of(self.run.workload).needs:  # such a workload sets its own safe points
+                notice += ", so the run stopped raising the safe point to keep the evidence"
             self.run.watcher.say(notice)
             self.run.warn(notice)
             await self._capture("first-anomaly", lambda: self._find_keys(anomalies))
