@@ -22,7 +22,7 @@ from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.node_logs import NodeLogs
-from quorumquake.reports.story.clues import Clue, Record, lock_clues
+from quorumquake.reports.story.clues import Clue, Record, conflict_clues, lock_clues
 from quorumquake.reports.story.crash import add_crash
 from quorumquake.reports.story.events import Change, lines_naming, region_events, region_lines
 from quorumquake.reports.story.faults import request_faults, split_faults
@@ -116,7 +116,8 @@ class _Evidence:
         versions = [KeyVersions(capture, records, self._focus) for capture, records in saved]
         story.versions = [each.table() for each in versions]
 
-        clues = [*lock_clues(record), *read_clues(record), *(clue for each in versions for clue in each.clues())]
+        clues = [*lock_clues(record), *read_clues(record), *conflict_clues(record)]
+        clues += [clue for each in versions for clue in each.clues()]
         story.observed = list(dict.fromkeys(clue.observed for clue in clues))
         story.inferred = [clue.inferred for clue in clues if clue.inferred][:1]  # the others follow from the first
         cited = [each for clue in clues for each in clue.cites if isinstance(each, TracedRequest)]

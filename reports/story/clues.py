@@ -49,9 +49,9 @@ def lock_clues(record: Record) -> Iterator[Clue]:
     owners = dict.fromkeys(each.locks_of for each in requests if each.type not in READ_TYPES)
     for start_ts in filter(record.names.knows, owners):  # not the attempts that an operation gave up
         rollbacks = [each for each in requests if each.locks_of == start_ts and rolls_back(each)]
-        # A ResolveLock only carries out a decision, and leaves no record where it finds no lock.
+        # A ResolveLock only carries out a decision.
         decisions = [each for each in rollbacks if each.type != "ResolveLock"]
-        if late := next((clue for each in decisions for clue in _prewrites_after(record, each)), None):
+        if late := next((clue for each in rollbacks for clue in _prewrites_after(record, each)), None):
             yield late
         elif rollbacks:
             first = min(decisions or rollbacks, key=lambda each: (_action(each) == "NoAction", ended(each)))
@@ -149,6 +149,23 @@ def _pushed_commit(record: Record, start_ts: int) -> Iterator[Clue]:
             return
 
 
+def conflict_clues(record: Record) -> Iterator[Clue]:
+    """Yield a clue if the stores accepted prewrites of the key by both the reader and the writer."""
+    requests = record.requests
+    if requests.read is None or requests.prewrite is None:
+        return
+    own = requests.of_type("Prewrite", requests.read.start_ts)
+    rival = next((each for each in own if succeeded(each) and requests.key in each.keys), None)
+    if rival and rival.start_ts != requests.prewrite.start_ts:
+        first, second = sorted((rival, requests.prewrite), key=ended)
+        yield Clue(
+            f"At {instant(ended(second))}, {record.names.store(second)} accepted {record.title(second)}, and reported "
+            f"no conflict with the one that {record.names.store(first)} had accepted at {instant(ended(first))}.",
+            cites=(first, second),
+        )
+        yield from snapshot_clues(record, first, second)
+
+
 def snapshot_clues(record: Record, prewrite: TracedRequest, blind: TracedRequest) -> Iterator[Clue]:
     """Yield a clue if the store that showed no lock to the request ``blind`` got a snapshot after the prewrite."""
     store = record.names.store(blind)
@@ -157,8 +174,8 @@ def snapshot_clues(record: Record, prewrite: TracedRequest, blind: TracedRequest
         commit = record.requests.commit
         was_locked = commit is None or (commit != prewrite and ended(commit) > snapshot.time)
         yield Clue(
-            f"{store} restored a Raft snapshot of region {snapshot.region} at {instant(snapshot.time)}, between "
-            f"{record.title(prewrite)} and {record.title(blind)}.",
+            f"{store} restored a Raft snapshot of region {snapshot.region} at {instant(snapshot.time)}, after "
+            f"{record.title(prewrite)}.",
             f"The lock seems to be missing on {store} since that snapshot." if was_locked else "",
             (snapshot,),
         )

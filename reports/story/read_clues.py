@@ -33,7 +33,7 @@ def read_clues(record: Record) -> Iterator[Clue]:
             yield Clue(
                 f"At {when}, {record.names.store(commit)} found no lock for {record.title(commit)}.", "", [commit]
             )
-            yield from snapshot_clues(record, prewrite, commit) if commit.store != read.store else ()
+            yield from snapshot_clues(record, prewrite, commit)
             return
 
 

@@ -187,3 +187,11 @@ def test_a_wrong_total_leads_to_the_transfer_whose_client_died(finding):
     assert story.title == "Wrong total: account 0"
     assert [(txn.label, txn.start_ts) for txn in story.transactions] == [("T3", READ_TS), ("T2", START_TS)]
     assert "must not roll back" in story.inferred[0]
+
+
+def test_a_second_prewrite_after_a_snapshot_shows_a_lost_lock(finding):
+    finding.log(330, "kv2", "restored snapshot")
+    rival = request("Prewrite", 400, store="kv2", process=3, start_ts=READ_TS)
+    story = finding.story(request("Get", 200), TWO_PHASE, rival)
+    assert "reported no conflict" in " ".join(story.observed)
+    assert story.inferred == ["The lock seems to be missing on kv2 since that snapshot."]
