@@ -201,10 +201,13 @@ class Steps(Interleaved):
         self._steps = steps
         self._ids = ids
         self._pause_ns = pause_ns
+        self._began = 0
+        self._lone_ns = 0  # what the last steps on the lone key took; the next pause is shorter by that
         self._step, self._is_needed = next(steps)
 
     def value(self, now: int) -> Step:
         """Return the value of the next operation on the rarely written keys: a new ``id``, and what to do."""
+        self._began = now
         return {"id": next(self._ids), **self._step}
 
     def complete(self, op: Op) -> int:
@@ -212,7 +215,11 @@ class Steps(Interleaved):
         pause_ns = PAUSE_NS if op.error else 0 if self._is_needed else self._pause_ns
         if not (op.error and self._is_needed):
             self._step, self._is_needed = next(self._steps, QueuedStep({}))
-        return 0 if op.value["do"] in LONE_STEPS else pause_ns
+        if op.value["do"] in LONE_STEPS:
+            self._lone_ns += op.time - self._began
+            return 0
+        lone_ns, self._lone_ns = self._lone_ns, 0
+        return max(pause_ns - lone_ns, 0)
 
 
 class ColdKeys(Feature):
