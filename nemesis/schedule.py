@@ -22,7 +22,7 @@ from quorumquake.harness.core.replaced import Replaced, replaces
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.fault import Fault, LastingFault
-from quorumquake.nemesis.registry import FAILPOINTS, FAULTS, NEMESES, names_of
+from quorumquake.nemesis.registry import CHURN, FAILPOINTS, FAULTS, NEMESES, RAFT, names_of
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, ElectionTimes, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.targets import FaultParams, describe_targets
@@ -264,8 +264,13 @@ def _need_ns(name: str, election_ns: int) -> int:
 
 
 def thinned(schedule: Schedule, stream: Stream) -> Schedule:
-    """Return the schedule with only ``percent_beside_all`` of the faults of each kind, so that clients succeed."""
-    kept = (fault for fault in schedule.faults if stream.chance(FAULTS[fault.kind].percent_beside_all, 100))
+    """Return the schedule with only ``percent_beside_all`` of the faults of each kind, so that clients succeed.
+
+    Its first fifth has neither Raft faults nor churn, because ``aimed`` needs regions at rest and many operations.
+    """
+    late_kinds = (*NEMESES[RAFT].kinds, *NEMESES[CHURN].kinds)
+    faults = (each for each in schedule.faults if each.kind not in late_kinds or each.start >= schedule.limit_ns / 5)
+    kept = (fault for fault in faults if stream.chance(FAULTS[fault.kind].percent_beside_all, 100))
     return Schedule.of(kept, schedule.limit_ns)
 
 

@@ -18,7 +18,7 @@ from quorumquake.harness.system.go_program import CLIENT
 from quorumquake.nemesis import churn, raft_triggers
 from quorumquake.nemesis.effects import label, reconcile
 from quorumquake.nemesis.registry import FAULTS, NEMESES
-from quorumquake.nemesis.schedule import draw_schedule
+from quorumquake.nemesis.schedule import Schedule, draw_schedule, thinned
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
 
 TOPOLOGY = Topology(("pd1",), ("kv1", "kv2", "kv3", "kv4"), keys=1)
@@ -177,6 +177,13 @@ def test_a_longer_tick_stretches_the_schedule():
 @pytest.mark.parametrize(("tick_ms", "replicas", "is_drawn"), [(200, 3, False), (1000, 3, True), (1000, 5, False)])
 def test_a_restart_is_drawn_only_where_it_can_elect_a_leader_inside_a_lease(tick_ms, replicas, is_drawn):
     assert any(fault.kind == "raft-restart" for fault in drawn(90, tick_ms=tick_ms, replicas=replicas)) == is_drawn
+
+
+def test_beside_all_other_faults_they_begin_late_and_are_fewer():
+    whole = drawn(900)
+    kept = thinned(Schedule.of(whole, 900 * SECOND), Streams(1)("thinned")).faults
+    assert 180 * SECOND <= kept[0].start < 240 * SECOND
+    assert len(kept) < 0.6 * len(whole)
 
 
 def test_no_move_is_awaited_without_a_spare_store():
