@@ -260,7 +260,7 @@ _OF_DATA: Final = {
     "old-data-changed": Description("old-data", "Old data changed",
         "A key of an earlier epoch of a long run was lost or has changed, although nothing wrote it."),
     "cold-key-changed": Description("cold-keys", "Cold key changed",
-        "An old key beside the workload was lost, has changed or has come back, although nothing wrote it."),
+        "A key beside the workload was lost, has changed, has come back, or was read with an outdated value."),
     "surviving-lock": Description("settling", "Surviving lock",
         "After the faults, an expired lock stayed although a store acknowledged its removal again and again."),
     "lost-row": Description("rows", "Lost row", "A row was acknowledged, but a later read does not have it."),
