@@ -15,7 +15,8 @@ PACKAGES = ("harness", "workloads", "nemesis", "checkers", "cluster", "examples"
 
 # Other terms with a hyphen in ``checkers/``. A new one belongs here, a new anomaly into the table.
 TERMS = {"batch-get", "client-go", "client-kill", "insufficient-funds", "lock-timeout", "old-snapshot", "one-phase",
-         "own-order", "reverse-scan", "safe-ts", "tikv-client", "two-phase"}  # fmt: skip
+         "one-phase-put", "own-order", "reverse-scan", "safe-ts", "safe-ts-get", "tikv-client",
+         "two-phase"}  # fmt: skip
 
 
 def texts(node):
