@@ -170,8 +170,9 @@ def test_the_report_depends_only_on_the_run_folder(tmp_path: Path, bank_history:
     path = write_report(folder, history)
     assert path == folder.report
     first = path.read_bytes()
-    assert write_report(folder, history).read_bytes() == first
-    assert render_report(judged, bank_history, made.spec(), facts=run_facts(folder)).encode() == first
+    again = write_report(folder, history).read_bytes()
+    rendered = render_report(judged, bank_history, made.spec(), facts=run_facts(folder), folder=folder).encode()
+    assert hash(first) == hash(again) == hash(rendered)  # pytest would need half an hour to compare different pages
 
 
 @pytest.mark.parametrize("name", ["spec.json", "results.json"])
