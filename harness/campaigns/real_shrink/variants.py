@@ -17,7 +17,7 @@ from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import StreamsChecks
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.history.faults import RAFT_POWER_LOSS
+from quorumquake.harness.history.faults import RAFT_POWER_LOSS, RAFT_SLOW_DISK
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.fault_planning import make_schedule, topology_of
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
@@ -50,6 +50,7 @@ _WITHOUT_SETTING: Final = {
     "change-feed": False,
     "deep": False,
 }
+_NEED_DISKS: Final = frozenset((RAFT_POWER_LOSS, RAFT_SLOW_DISK))  # their nemesis alone gives the nodes none
 _RELEASE: Final = re.compile(r"v?(\d+\.\d+\.\d+)")
 
 
@@ -115,7 +116,7 @@ class VariantScenarios:
     def possible_kinds(self, kinds: Collection[str]) -> list[str]:
         """Return those kinds of faults that a cluster in Docker can have here. It never has the user's own."""
         names = names_of(kind for kind in kinds if not is_own(kind))
-        offer = offer_of(self._spec_of(Variant(frozenset(kinds) & {RAFT_POWER_LOSS})), prepared_for=names)
+        offer = offer_of(self._spec_of(Variant(frozenset(kinds) & _NEED_DISKS)), prepared_for=names)
         available = [name for name in names if not why_unavailable(name, offer.capabilities, offer.nodes)]
         return [kind for kind in select(available, offer.capabilities, offer.nodes).kinds if kind in kinds]
 
@@ -132,7 +133,7 @@ class VariantScenarios:
 
     def _spec_of(self, variant: Variant) -> RunSpec:
         options = {**self._options, **dict(variant.changes), "nemesis": names_of(variant.kinds)}
-        if RAFT_POWER_LOSS in variant.kinds:  # its nemesis alone gives the nodes no disks
+        if variant.kinds & _NEED_DISKS:
             options["disks"] = True
         if StaleLease.kind not in variant.kinds:
             del options["lease-step"]
