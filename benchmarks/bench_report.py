@@ -1,14 +1,15 @@
-"""The CPU seconds and the size of the report on a long invalid run, and the time until Chromium shows its timeline.
+"""The time and the size of the report on a long invalid run, and the time until Chromium shows its timeline.
 
     python benchmarks/bench_report.py [OPERATIONS [HISTORY ...]]        (default: 100000, and all histories)
 
 The goals for 100,000 operations are 10 s, 10 MB and 2 s. The run has all evidence; see report_runs.py.
-"write" is what the report adds to a run. "process" also has Python's start and the loading of the history.
+"write" is what the report adds to a run, on the wall clock. Three processes share it; "CPU" is their sum.
 "open" is the best of three tries on the wall clock; "CPU" is what the page's process had used by then.
 """
 
 import base64
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -28,11 +29,11 @@ from quorumquake.harness.run.stored import check_of, write_report
 
 
 def time_writing(folder: RunFolder) -> None:
-    """Write the report. Print the CPU seconds of that, and of the whole process."""
+    """Write the report. Print its seconds on the wall clock, and the CPU seconds of all its processes."""
     history = history_of(check_of(read_spec(folder)), folder)
-    started = time.process_time()
+    started, used = time.monotonic(), sum(os.times()[:4])
     write_report(folder, history)
-    print(f"{time.process_time() - started:.1f} {time.process_time():.1f}")
+    print(f"{time.monotonic() - started:.1f} {sum(os.times()[:4]) - used:.1f}")
 
 
 def time_opening(browser: Browser, file: Path) -> tuple[float, float]:
@@ -55,7 +56,7 @@ def main(operations: int, names: list[str]) -> None:
         print("skipped: Chromium is not installed")
         return
     print(
-        f"{'history':<11}{'its MB':>8}{'write CPU s':>13}{'process':>9}"
+        f"{'history':<11}{'its MB':>8}{'write s':>9}{'CPU s':>7}"
         f"{'report MB':>11}{'kept':>9}{'open s':>8}{'CPU s':>7}  notes"
     )
     with tempfile.TemporaryDirectory() as base, sync_playwright() as playwright:
@@ -63,14 +64,14 @@ def main(operations: int, names: list[str]) -> None:
         for name in names:
             folder = RunFolder.create(Path(base), name, "seed1")
             write_run(folder, name, operations)
-            cpu, whole = subprocess.check_output([sys.executable, __file__, "--write", folder.path], text=True).split()
+            wall, cpu = subprocess.check_output([sys.executable, __file__, "--write", folder.path], text=True).split()
             source, file = folder.history, folder.report
             page = file.read_text(encoding="utf-8")
             index = json.loads(zlib.decompress(base64.b64decode(re.findall(r'explorer-data">([^\n<]*)', page)[0])))
             if not index["opening"] or max(index["marks"]) < 2:
                 sys.exit(f"the timeline of {name} lacks the anomaly or the marks of Raft faults")
             waited, used = min(time_opening(browser, file) for _ in range(3))
-            sizes = f"{source.stat().st_size / 1e6:>8.0f}{cpu:>13}{whole:>9}{file.stat().st_size / 1e6:>11.1f}"
+            sizes = f"{source.stat().st_size / 1e6:>8.0f}{wall:>9}{cpu:>7}{file.stat().st_size / 1e6:>11.1f}"
             print(
                 f"{name:<11}{sizes}{len(index['f']):>9,}{waited:>8.2f}{used:>7.2f}  {' '.join(index['notes'])}",
                 flush=True,

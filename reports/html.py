@@ -20,7 +20,6 @@ from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.diagnosis import node_names
 from quorumquake.checkers.models import is_model
 from quorumquake.checkers.run.outline import LongHistory, compared_reads
-from quorumquake.checkers.run.stats import by_kind
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -32,9 +31,11 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
+from quorumquake.harness.system.parallel import compute_both
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.reports import fault_wording, model_table, wording
 from quorumquake.reports.explorer.embed import build_explorer
+from quorumquake.reports.explorer.payload import PARALLEL_ENTRIES
 from quorumquake.reports.leaders import leader_moves, leader_terms, read_leaders
 from quorumquake.reports.long_run import (
     anomalies_of,
@@ -46,21 +47,18 @@ from quorumquake.reports.long_run import (
 )
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.operations import Traces
-from quorumquake.reports.plots import performance_figure
 from quorumquake.reports.proofs import show_anomalies, show_incidents
 from quorumquake.reports.reach import missed_line
 from quorumquake.reports.reads import reads_section
 from quorumquake.reports.run_facts import applied_command, applied_settings, run_facts
 from quorumquake.reports.sections import (
     BRIEF,
-    balances_section,
-    error_rows,
     kind_rows,
     leaders_section,
-    list_steps,
     outage_rows,
+    statistics_sections,
 )
-from quorumquake.reports.statistics import Overview, begin_of_epoch, completed, overview
+from quorumquake.reports.statistics import Overview, overview
 from quorumquake.reports.story.build import build_story
 from quorumquake.reports.story.summary import leads, without_suspects
 from quorumquake.reports.timeline import draw_timeline, window_around
@@ -148,54 +146,47 @@ def render_report(
     spec = spec or {}
     threads = _threads(spec)
     seen = overview(history, threads)
-    done = completed(history)
-    begin = begin_of_epoch(history)
     windows = LogWindows(logs)
     traces = Traces.of_run(spec)
     story = build_story(folder, results, history)
     evidence = show_anomalies(history, results, windows, traces, story.anomaly if story else None)
-    names = node_names(spec.get("description"), history)
-    requests = RequestTrace(folder) if folder else None
-    explorer = build_explorer(
+    make_explorer = functools.partial(
+        build_explorer,
         history,
         results,
         threads=threads,
         leaders=leaders,
         logs=logs,
         traces=traces,
-        names=names,
-        requests=requests,
+        names=node_names(spec.get("description"), history),
+        requests=RequestTrace(folder) if folder else None,
         story=story,
+    )
+    statistics, explorer = compute_both(
+        lambda: statistics_sections(spec, history, seen, leaders),
+        make_explorer,
+        in_parallel=history.n >= PARALLEL_ENTRIES,
     )
     involved = evidence[0].ops if evidence else []
     window = window_around(history, involved, seen.longest_outage)
-    timed = bool(seen.operations and seen.duration_ns)  # some formats record no times
-    terms = leader_terms(leaders)
-    moves = leader_moves(terms, seen.causes)
     return _render(
         results,
         seen,
         spec,
         sections,
         facts=facts or {},
-        length_ns=seen.duration_ns - begin,
         incidents=show_incidents(history, results, traces),
         evidence=evidence,
         explorer=explorer,
         script_hash=explorer.script_hash,
         story=story,
-        all_steps=list_steps(history, seen.causes, moves) if spec.get("operations") else [],
         window=window,
         timeline=draw_timeline(history, window, involved, seen.causes) if window else "",
         faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
         logs_left_out=windows.full,
-        performance=performance_figure(done, seen.causes, seen.duration_ns, begin) if timed else "",
         reads=reads_section(compared_reads(history, spec.get("zones"), results), spec),
-        kinds=kind_rows(by_kind(history)),
-        errors=error_rows(history, done),
         epochs=None,
-        **leaders_section(terms, moves, seen),
-        **balances_section(spec, history, seen, begin),
+        **statistics,
     )
 
 

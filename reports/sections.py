@@ -8,17 +8,18 @@ from typing import Any, Final
 
 import numpy as np
 
-from quorumquake.checkers.run.stats import Outage
+from quorumquake.checkers.run.stats import Outage, by_kind
 from quorumquake.harness.core.text import count, duration, instant, period, printable
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import InjectedFault, in_force
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.reports import fault_wording
 from quorumquake.reports.fault_wording import fault_names
-from quorumquake.reports.leaders import LeaderMove, Term, leaders_words
+from quorumquake.reports.leaders import LeaderMove, Term, leader_moves, leader_terms, leaders_words
 from quorumquake.reports.operations import OpView, views
-from quorumquake.reports.plots import balance_figure, leader_figure
-from quorumquake.reports.statistics import Frame, Overview, balances
+from quorumquake.reports.plots import balance_figure, leader_figure, performance_figure
+from quorumquake.reports.statistics import Frame, Overview, balances, begin_of_epoch, completed
 
 _OUTAGES: Final = 20
 _MOVES: Final = 60  # changes of leaders
@@ -28,6 +29,26 @@ BRIEF: Final = 220  # characters of a value in a table
 _STEPS: Final = 300
 
 Step = tuple[int, str, str, str]  # the time in ns, who, what happened, the faults in force
+
+
+def statistics_sections(
+    spec: Mapping[str, Any], history: History, seen: Overview, leaders: Sequence[LeaderChange]
+) -> dict[str, Any]:
+    """Return the template values of the figures and tables that summarize a whole history."""
+    done = completed(history)
+    begin = begin_of_epoch(history)
+    timed = bool(seen.operations and seen.duration_ns)  # some formats record no times
+    terms = leader_terms(leaders)
+    moves = leader_moves(terms, seen.causes)
+    return {
+        "length_ns": seen.duration_ns - begin,
+        "all_steps": list_steps(history, seen.causes, moves) if spec.get("operations") else [],
+        "performance": performance_figure(done, seen.causes, seen.duration_ns, begin) if timed else "",
+        "kinds": kind_rows(by_kind(history)),
+        "errors": error_rows(history, done),
+        **leaders_section(terms, moves, seen),
+        **balances_section(spec, history, seen, begin),
+    }
 
 
 def outage_rows(outages: Sequence[Outage]) -> list[tuple[str, str, str]]:

@@ -25,6 +25,7 @@ from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.reader import read
 from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.history.run_folder import COLUMNS, is_in_run
+from quorumquake.harness.history.shallow import decode_shallow
 from quorumquake.harness.history.source import Source
 
 if TYPE_CHECKING:
@@ -190,14 +191,19 @@ class History:
                 if kind is None or kinds[index - first] == kind:
                     yield self._form.op(text[start - span[0] : end - span[0]], index)
 
-    def ops_at(self, positions: Longs) -> Iterator[Op]:
-        """Read the operations at these positions. If they lie close together, that takes one read of the file."""
+    def ops_at(self, positions: Longs, *, shallow: bool = False) -> Iterator[Op]:
+        """Read the operations at these positions. If they lie close together, that takes one read of the file.
+
+        If ``shallow``, long arrays in their values may stay undecoded; see ``decode_shallow``.
+        """
         if not len(positions) or np.ptp(positions) > 8 * len(positions):
             return map(self.op, positions.tolist())
         starts, ends = self._span[positions], self._span[positions + 1]
         first = int(starts.min())
         text = self._source.read(self._start + first, self._start + int(ends.max()))
         places = zip(positions.tolist(), (starts - first).tolist(), (ends - first).tolist(), strict=True)
+        if shallow and type(self._form) is JsonLines:
+            return (decode_shallow(text[start:end]) for _, start, end in places)
         return (self._form.op(text[start:end], position) for position, start, end in places)
 
     def nemesis_ops(self) -> list[Op]:

@@ -39,7 +39,7 @@ class AccessCollector:
         regular = [call for call in sample if call[0].f != READBACK]
         given = [op for op, _ in regular if op.value is not None]
         self._keyed = bool(given) and all(_has_key(op) for op in given)
-        self._add = self._detect(regular)
+        self._add = self._detect(regular)  # unbound: a cycle would leave millions of objects to the slow collector
         self._op = 0
         self._outcome = INFO
         self._used: dict[int, None] = {}
@@ -54,24 +54,24 @@ class AccessCollector:
         if invocation.f == READBACK and isinstance(invocation.value, dict) and "keys" in invocation.value:
             self._name(_items(invocation.value["keys"]))
         else:
-            self._add(invocation, completion or invocation)
+            self._add(self, invocation, completion or invocation)
         return self._used
 
-    def _detect(self, calls: Sequence[Call]) -> Callable[[Op, Op], None]:
+    def _detect(self, calls: Sequence[Call]) -> Callable[[AccessCollector, Op, Op], None]:
         begun = [op for op, _ in calls]
         ended = [op for _, op in calls if op]
         names = {op.f for op in begun}
         if any(records_of(op, "read") for op in ended):
-            return self._bank
+            return AccessCollector._bank
         if any(op.value for op in begun) and all(steps_of(op.value) is not None for op in begun):
-            return self._transaction
+            return AccessCollector._transaction
         noted = any("reads" in notes or "written" in notes for op in ended for notes in transactions_in(op))
         writes = names & {"write", "cas"}
         if writes and all(f.endswith("read") for f in names - writes) and (self._keyed or not noted):
-            return self._register
+            return AccessCollector._register
         if noted:
-            return self._noted
-        return self._balances if "transfer" in names else self._collection
+            return AccessCollector._noted
+        return AccessCollector._balances if "transfer" in names else AccessCollector._collection
 
     def _use(self, key: Hashable) -> VersionHistory:
         """Return the version history of a key, and record that the current operation uses this key."""

@@ -40,7 +40,6 @@ class TimelineEntry(msgspec.Struct, frozen=True):
 
     Attributes:
         index: the number of its invocation in the file.
-        keys: the numbers of its keys.
         trace: its trace id, or empty.
         exact: its times as text, if the timeline's own differ from them or cannot hold them.
         hits: the faults that hit it, if any.
@@ -49,7 +48,6 @@ class TimelineEntry(msgspec.Struct, frozen=True):
     invocation: Op
     last: Op
     index: int
-    keys: Collection[int]
     trace: str
     exact: dict[str, str]
     hits: Hits | None
@@ -67,7 +65,6 @@ class _Row(msgspec.Struct, gc=False):
     title: str
     error: str
     trace: str
-    keys: Collection[int]
     hits: Hits | None
     names: tuple[Any, ...]
     values: list[int | str]
@@ -102,7 +99,7 @@ class OperationBlocks:
         label, title = label_of(entry.invocation, entry.index), _text(_title(entry.invocation), 80)
         error = "" if entry.last.error is None else printable(entry.last.error, max(limit, _ERROR))
         values = _shortened(fields.values(), limit)
-        self._rows.append(_Row(label, title, error, entry.trace, entry.keys, entry.hits, (*fields,), values, is_whole))
+        self._rows.append(_Row(label, title, error, entry.trace, entry.hits, (*fields,), values, is_whole))
 
     def end_block(self) -> None:
         """Pack the current block, and shorten its values until it fits into the room."""
@@ -133,8 +130,6 @@ def _in_columns(rows: Sequence[_Row]) -> dict[str, Any]:
         "errors": [row.error for row in rows],
         "traces": [row.trace for row in rows],
         "hits": [row.hits for row in rows],
-        "keyCounts": [len(row.keys) for row in rows],
-        "keys": [list(itertools.islice(row.keys, _KEYS)) for row in rows],
         "shapes": names,
         "shapeOf": shape_of,
         "columns": [(name, *_as_steps(values)) for name, values in columns.items()],
@@ -210,6 +205,11 @@ def _as_steps(values: Sequence[int | str]) -> tuple[str, list[int | str]]:
         else:
             steps.append(str(value))
     return str(first), steps
+
+
+def pack_keys(keys: Sequence[Collection[int]]) -> str:
+    """Compress the key numbers of each operation of one block, as a ``KeyBlock`` of types.d.ts."""
+    return pack({"keyCounts": list(map(len, keys)), "keys": [list(itertools.islice(each, _KEYS)) for each in keys]})
 
 
 def pack_versions(histories: Iterable[VersionHistory]) -> tuple[list[str], list[int]]:

@@ -1,11 +1,12 @@
 """The data of a timeline, within a limit of bytes. ``scripts/types.d.ts`` describes its format.
 
 Each line is one compressed block of JSON. The browser unpacks the first one, the index, when the page opens.
+A line of operations has two blocks, with a space between them: their details and their keys.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -20,6 +21,7 @@ from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.system.parallel import compute_both
 from quorumquake.reports.explorer.accesses import AccessCollector, Call, stores_of
 from quorumquake.reports.explorer.blocks import (
     BLOCK_OPS,
@@ -27,6 +29,7 @@ from quorumquake.reports.explorer.blocks import (
     OperationBlocks,
     TimelineEntry,
     pack,
+    pack_keys,
     pack_logs,
     pack_versions,
 )
@@ -38,11 +41,12 @@ from quorumquake.reports.story.model import Story
 
 ROOM: Final = 9_400_000  # bytes; the rest of a page of 10 MB is for its text and figures
 OPERATIONS: Final = 110_000  # that are kept at most
+PARALLEL_ENTRIES: Final = 40_000  # a history with this many entries is worth further processes
 _IN_WINDOWS: Final = 40_000  # that are kept of a longer history
 _READ_BYTES: Final = 250_000_000  # of the history, which bounds the time and the memory for wide operations
 _OF_LOGS: Final = 0.06  # their share of the room
 _OF_QUOTED_LOGS: Final = 0.15  # the share that is left to the text of the page, if that quotes logs
-_PER_OPERATION, _PER_KEY = 30, 0.55  # bytes that an operation usually takes in the index and for each of its keys
+_PER_OPERATION, _PER_KEY = 33, 0.55  # bytes that an operation usually takes in the index and for each of its keys
 _SAMPLE: Final = 300  # operations
 
 
@@ -61,8 +65,6 @@ class Extras(msgspec.Struct, frozen=True):
 def build_payload(history: History, results: Results, extras: Extras) -> str:
     """Return the packed data of the interactive timeline. It leaves operations out until it fits into the page."""
     scene = Scene(history, results, extras.story)
-    finder = HitFinder(scene.faults, extras.requests, extras.names, (int(history.time[0]), int(history.time[-1])))
-    scene.notes += finder.notes
     every = find_invocations(history)
     sample = list(_read(history, every[:: max(len(every) // _SAMPLE, 1)]))
     width = sum(len(printable(op.value, _READ_BYTES // 100)) + 100 for _, op in sample if op) // max(len(sample), 1)
@@ -90,7 +92,7 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         kept = select_operations(history, moments, scene.named_positions(), limit)
         left = room - sum(map(len, logs.values())) - len(kept.begins) * (_PER_OPERATION + keys * _PER_KEY)
         details = OperationBlocks(len(kept.begins), int(min(left, room * 0.7)), set(scene.named_positions()))
-        index, blocks = _describe(history, scene, kept, AccessCollector(sample), details, finder=finder, extras=extras)
+        index, blocks = _describe(history, scene, kept, AccessCollector(sample), details, extras=extras)
         if kept.windows is not None:
             index["notes"].insert(0, _explain_windows(len(kept.begins), len(every), around))
         text = "\n".join([pack(shared | index), *blocks, *logs.values()])
@@ -106,10 +108,10 @@ def _explain_windows(kept: int, total: int, around: str) -> str:
     )
 
 
-def _read(history: History, begins: Longs) -> Iterator[Call]:
+def _read(history: History, begins: Longs, *, shallow: bool = False) -> Iterator[Call]:
     """Decode one operation at a time, so that it stays in the processor's cache while it is used."""
     ends = history.pair[begins]
-    completions = history.ops_at(ends[ends >= 0])
+    completions = history.ops_at(ends[ends >= 0], shallow=shallow)
     for invocation, end in zip(history.ops_at(begins), ends.tolist(), strict=True):
         yield invocation, next(completions) if end >= 0 else None
 
@@ -121,7 +123,6 @@ def _describe(
     accesses: AccessCollector,
     details: OperationBlocks,
     *,
-    finder: HitFinder,
     extras: Extras,
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the data of the HTML timeline for the ``kept`` operations: an index, and compressed text blocks.
@@ -131,50 +132,76 @@ def _describe(
     """
     begins, ends = kept.begins, history.pair[kept.begins]
     named = set(scene.named_positions())
-    indices: list[int] = []
-    stores: dict[frozenset[str], int] = {}
-    store_of: list[int] = []
-    marks: list[int] = []
-    for first in range(0, len(begins), BLOCK_OPS):
-        for invocation, completion in _read(history, begins[first : first + BLOCK_OPS]):
-            last = completion or invocation
-            trace = extras.traces.find(invocation, completion)
-            keys = accesses.add(len(indices), invocation, completion)
-            indices.append(history.number(invocation.index))
-            store_of.append(stores.setdefault(stores_of(invocation, last), len(stores)))
-            exact = _exact_times(scene, invocation, completion) if scene.timed else {}
-            hits = finder.of_operation(invocation, completion)
-            marks.append(bool(hits.requests) + 2 * bool(hits.raft) if hits else 0)
-            details.add(TimelineEntry(invocation, last, indices[-1], keys, trace.id if trace else "", exact, hits))
-        details.end_block()
-    versions, first_keys = pack_versions(accesses.histories.values())
+    of_details, (of_keys, key_blocks, versions) = compute_both(
+        lambda: _pack_details(history, scene, begins, details, extras),
+        lambda: _pack_accesses(history, begins, accesses, extras.names),
+        in_parallel=history.n >= PARALLEL_ENTRIES,
+    )
     numbers = {at: number for number, at in enumerate(begins.tolist()) if at in named}
-    notes = list(scene.notes)
-    if details.shortened_to:
-        notes.append(f"Outside the proofs, values may be cut to {details.shortened_to} characters.")
     used, f = np.unique(history.f[begins], return_inverse=True)
     index = {
         "windows": None if kept.windows is None else [scene.clock[list(span)].tolist() for span in kept.windows],
-        "notes": notes,
-        "indexSteps": [after - before for before, after in zip([0, *indices], indices, strict=False)],
         "beginSteps": np.diff(scene.clock[begins], prepend=0).tolist(),
         "length": np.where(ends < 0, -1, scene.clock[ends] - scene.clock[begins]).tolist(),
         "outcome": (np.where(ends < 0, INFO_CODE, history.type[ends]) - 1).tolist(),
         "f": f.tolist(),
         "names": [printable(history.f_names[code], 40) for code in used.tolist()],
-        "store": store_of,
-        "stores": [sorted({printable(extras.names.get(node, node), 40) for node in nodes}) for nodes in stores],
-        "marks": marks,
         "opening": [numbers[at] for at in scene.opening if at in numbers],
         **scene.describe_processes(begins, extras.threads),
         "incidents": scene.describe_incidents(numbers),
         "proofs": scene.describe_proofs(numbers),
+        "blockOps": BLOCK_OPS,
+    }
+    operations = map(" ".join, zip(details.blocks, key_blocks, strict=True))
+    return index | of_details | of_keys, [*operations, *versions]
+
+
+def _pack_details(
+    history: History, scene: Scene, begins: Longs, details: OperationBlocks, extras: Extras
+) -> dict[str, Any]:
+    """Add the operations that begin at these positions to ``details``. Return their numbers, marks and notes."""
+    finder = HitFinder(scene.faults, extras.requests, extras.names, (int(history.time[0]), int(history.time[-1])))
+    indices: list[int] = []
+    marks: list[int] = []
+    for first in range(0, len(begins), BLOCK_OPS):
+        for invocation, completion in _read(history, begins[first : first + BLOCK_OPS], shallow=True):
+            last = completion or invocation
+            trace = extras.traces.find(invocation, completion)
+            exact = _exact_times(scene, invocation, completion) if scene.timed else {}
+            hits = finder.of_operation(invocation, completion)
+            marks.append(bool(hits.requests) + 2 * bool(hits.raft) if hits else 0)
+            indices.append(history.number(invocation.index))
+            details.add(TimelineEntry(invocation, last, indices[-1], trace.id if trace else "", exact, hits))
+        details.end_block()
+    notes = [*scene.notes, *finder.notes]
+    if details.shortened_to:
+        notes.append(f"Outside the proofs, values may be cut to {details.shortened_to} characters.")
+    steps = [after - before for before, after in zip([0, *indices], indices, strict=False)]
+    return {"indexSteps": steps, "marks": marks, "notes": notes}
+
+
+def _pack_accesses(
+    history: History, begins: Longs, accesses: AccessCollector, names: Mapping[str, str]
+) -> tuple[dict[str, Any], list[str], list[str]]:
+    """Return the index's fields on keys and stores, the blocks of each operation's keys, and those of the versions."""
+    stores: dict[frozenset[str], int] = {}
+    store_of: list[int] = []
+    key_blocks: list[str] = []
+    for first in range(0, len(begins), BLOCK_OPS):
+        keys: list[Collection[int]] = []
+        for number, (invocation, completion) in enumerate(_read(history, begins[first : first + BLOCK_OPS]), first):
+            keys.append(accesses.add(number, invocation, completion))
+            store_of.append(stores.setdefault(stores_of(invocation, completion or invocation), len(stores)))
+        key_blocks.append(pack_keys(keys))
+    versions, first_keys = pack_versions(accesses.histories.values())
+    index = {
+        "store": store_of,
+        "stores": [sorted({printable(names.get(node, node), 40) for node in nodes}) for nodes in stores],
         "keys": accesses.histories.names(),
         "fullReadSteps": np.diff(np.array(accesses.full_reads.ops, np.int64), prepend=0).tolist(),
         "firstKeys": first_keys,
-        "blockOps": BLOCK_OPS,
     }
-    return index, [*details.blocks, *versions]
+    return index, key_blocks, versions
 
 
 def _exact_times(scene: Scene, invocation: Op, completion: Op | None) -> dict[str, str]:

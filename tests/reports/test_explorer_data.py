@@ -29,7 +29,8 @@ class Data:
         markup = build_explorer(history, results or Results(), **extras).markup
         text = re.findall(r'explorer-data">([^<]*)', markup)[0]
         self.size = len(text)
-        self.index, *blocks = (json.loads(zlib.decompress(base64.b64decode(line))) for line in text.split("\n"))
+        firsts = [line.split(" ")[0] for line in text.split("\n")]
+        self.index, *blocks = (json.loads(zlib.decompress(base64.b64decode(block))) for block in firsts)
         self.numbers = list(accumulate(self.index["indexSteps"]))
         first_life = -(-len(self.numbers) // self.index["blockOps"])
         self.fields = [fields for block in blocks[:first_life] for fields in read_fields(block)]
@@ -224,3 +225,13 @@ def test_wide_values_are_cut_before_operations_are_left_out(monkeypatch, room, w
 def test_a_read_of_the_empty_string_shows_no_hash_which_would_differ_in_each_process():
     _, rows = Data(serial(("get", ["tree", ""]), ("put", ["tree", "oak"]), ("get", ["tree", "oak"]))).life("tree")
     assert [text for text, *_ in rows] == ['""', "put oak", "oak"]
+
+
+@pytest.mark.parametrize("as_field", [False, True])
+def test_a_long_array_is_shown_as_it_was_recorded(as_field):
+    numbers = list(range(400))
+    value = {"ts": 7, "text": "a" * 600, "value": numbers} if as_field else numbers
+    history = History.from_ops([Op(0, 1, 0, "invoke", "read"), Op(1, 2, 0, "ok", "read", value)])
+    [fields] = Data(history).fields
+    assert json.loads(fields.pop("value")) == numbers
+    assert fields == ({"ts": 7, "text": "a" * 600} if as_field else {})

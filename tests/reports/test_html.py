@@ -202,6 +202,13 @@ def test_the_page_stays_small_for_a_long_history(monkeypatch: pytest.MonkeyPatch
     assert len(page.encode()) < MEGABYTE
 
 
+def test_further_processes_write_the_same_page(bank_history: History, monkeypatch: pytest.MonkeyPatch) -> None:
+    alone = made.page(made.results(), bank_history)
+    for module in ("html", "explorer.payload"):
+        monkeypatch.setattr(f"quorumquake.reports.{module}.PARALLEL_ENTRIES", 0)
+    assert made.page(made.results(), bank_history) == alone
+
+
 def test_ids_are_unique_and_no_file_is_loaded(bank_history: History) -> None:
     judged = made.results(False, verdicts=made.verdicts(made.cycle_of(bank_history, 3)))
     page = made.page(judged, bank_history)

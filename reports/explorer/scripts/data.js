@@ -22,8 +22,8 @@ function runningTotals(steps, start = 0) {
   });
 }
 
-/** @param {OperationBlock} block @returns {Details[]} */
-function readOperations({ labels, titles, errors, traces, hits, keyCounts, keys, shapes, shapeOf, columns }) {
+/** @param {[OperationBlock, KeyBlock]} blocks @returns {Details[]} */
+function readOperations([{ labels, titles, errors, traces, hits, shapes, shapeOf, columns }, { keyCounts, keys }]) {
   const cursors = new Map(columns.map(([name, first, values]) => [name, { integer: BigInt(first), values, at: 0 }]));
   /** @param {string} name @returns {[string, string]} */
   function nextField(name) {
@@ -107,14 +107,17 @@ export class Data {
 
   /** @param {number} number */
   #block(number) {
-    if (!this.#blocks.has(number)) this.#blocks.set(number, unpack(this.#lines[number]));
+    if (!this.#blocks.has(number)) {
+      const line = this.#lines[number];
+      this.#blocks.set(number, number < this.#detailBlocks ? Promise.all(line.split(" ").map(unpack)) : unpack(line));
+    }
     return this.#blocks.get(number);
   }
 
   /** @param {number} op */
   async details(op) {
     const number = Math.floor(op / this.index.blockOps);
-    const packed = /** @type {OperationBlock} */ (await this.#block(number));
+    const packed = /** @type {[OperationBlock, KeyBlock]} */ (await this.#block(number));
     const block = this.#ready.get(number) ?? readOperations(packed);
     this.#ready.set(number, block);
     return block[op % this.index.blockOps];

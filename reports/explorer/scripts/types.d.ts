@@ -94,6 +94,12 @@ type Details = [
   hits: Hits | null,
 ];
 
+/** For each of `blockOps` operations, how many keys it has, and the numbers of the first ones. */
+interface KeyBlock {
+  keyCounts: number[];
+  keys: number[][];
+}
+
 /** The details of `blockOps` operations, in columns. */
 interface OperationBlock {
   labels: string[];
@@ -101,8 +107,6 @@ interface OperationBlock {
   errors: string[];
   traces: string[];
   hits: (Hits | null)[];
-  keyCounts: number[];
-  keys: number[][];
   /** The names of the fields of each operation, as a position in `shapes`. */
   shapeOf: number[];
   shapes: string[][];

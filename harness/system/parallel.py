@@ -1,0 +1,50 @@
+"""Runs two computations at the same time, one of them in a copy of this process."""
+
+from __future__ import annotations
+
+import pickle
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from quorumquake.harness.system.children import Child, frame
+
+_First = TypeVar("_First")
+_Second = TypeVar("_Second")
+
+_POLL_S: Final = 1.0
+
+
+def compute_both(
+    first: Callable[[], _First], second: Callable[[], _Second], *, in_parallel: bool
+) -> tuple[_First, _Second]:
+    """Return the results of both functions. If ``in_parallel``, a child process calls ``second``.
+
+    So ``second`` must have no side effects, and must take no lock that another thread may hold. If the child fails,
+    this process calls ``second`` itself, and so raises its errors.
+    """
+    child = _start(second) if in_parallel else None
+    if child is None:
+        return first(), second()
+    try:
+        result = first()
+        message = _receive(child)
+    finally:
+        child.kill()
+    return result, pickle.loads(message) if message else second()  # noqa: S301 (from our own child)
+
+
+def _start(function: Callable[[], object]) -> Child | None:
+    try:
+        return Child.fork(lambda connection: connection.sendall(frame(pickle.dumps(function()))))
+    except OSError:  # a limit on processes or memory
+        return None
+
+
+def _receive(child: Child) -> bytearray | None:
+    """Wait for the message of the child; None if it ends without one."""
+    try:
+        while True:
+            if messages := child.receive(_POLL_S):
+                return messages[0]
+    except EOFError:
+        return None
