@@ -163,14 +163,14 @@ def run_text(
 ) -> str:
     """Return the outcome of a run, with the paths of its report and of its folder if it has them."""
     page = Page()
-    told = results.anomalies()[story.anomaly] if story and leads(story, results) else None
-    results = without_suspects(results) if told else results
+    of_story = results.anomalies()[story.anomaly] if story and leads(story, results) else None
+    results = without_suspects(results) if of_story else results
     page.verdict(f"{headline(results)} {_exit_code(results)}", code_of(results.valid))
     page.add(summary(results, seen))
     page.add(left_out_words(results.left_out or ()))
     page.add(missed_line(results))
     _add_story(page, story)
-    _add_anomalies(page, results, "the report explains" if report else "", told)
+    _add_anomalies(page, results, "the report explains" if report else "", of_story)
     page.blank()
     _add_known(page, results)
     if results.exceeds_assumptions:
@@ -262,23 +262,23 @@ def _add_story(page: Page, story: Story | None) -> None:
             page.entry(name, printable(text, _TEXT))
 
 
-def _add_anomalies(page: Page, results: Results, elsewhere: str, told: Anomaly | None = None) -> None:
+def _add_anomalies(page: Page, results: Results, elsewhere: str, of_story: Anomaly | None = None) -> None:
     """Explain the leading anomaly and list the operations of the others, which are explained ``elsewhere``.
 
-    ``told`` is the anomaly of a story above. It then leads, and the story has named the faults that matter.
+    ``of_story`` is the anomaly of a story above. It then leads, and the story has named the faults that matter.
     """
     found = results.anomalies()
     if not found:
         return
     page.blank()
-    first = told or leading_anomaly(results)
-    if told:
+    first = of_story or leading_anomaly(results)
+    if of_story:
         page.add("The proof:")
     elif incident_words(results):
         title = "An anomaly of this incident" if results.incidents[0].proof else "The first anomaly"
         page.add(f"{title}: {lower_first(describe_anomaly(first.name)[0])}")
     _add_explanation(page, first)
-    page.add("" if told else in_force_words(first), indent=2)
+    page.add("" if of_story else in_force_words(first), indent=2)
     page.add(anomaly_words(first, results), indent=2)
     _add_other_incidents(page, results.incidents[1:])
     if len(found) == 1:

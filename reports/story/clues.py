@@ -40,7 +40,8 @@ class Record:
 
     def title(self, request: TracedRequest) -> str:
         """Return ``T7's Prewrite of account 3``."""
-        return f"{self.names.sender(request)}'s {request_title(request, self.requests.key)}"
+        direction = "reverse " if "reverse" in request.modes else ""
+        return f"{self.names.sender(request)}'s {direction}{request_title(request, self.requests.key)}"
 
 
 def lock_clues(record: Record) -> Iterator[Clue]:

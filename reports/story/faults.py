@@ -15,7 +15,14 @@ from quorumquake.reports.story.steps import injected_words
 
 _REGION_FIELDS: Final = ("region", "new_region", "into")  # of a fault's measurements
 # These wait for an event of one region, and then hit a whole store.
-_OF_WHOLE_STORES: Final = ("raft-kill", "raft-partition", "raft-power-loss", "raft-pause", "raft-restart")
+_OF_WHOLE_STORES: Final = (
+    "raft-kill",
+    "raft-partition",
+    "raft-power-loss",
+    "raft-pause",
+    "raft-restart",
+    "raft-slow-disk",
+)
 
 
 def request_faults(record: Record, cited: Sequence[TracedRequest]) -> list[StoryFault]:
@@ -39,13 +46,13 @@ def split_faults(
     for fault in faults:
         aimed_at = _regions_of(fault)
         hits_stores = not aimed_at or fault.kind in _OF_WHOLE_STORES
-        told = StoryFault(fault.kind, fault_sentence(fault))
+        described = StoryFault(fault.kind, fault_sentence(fault))
         if own := [region for region in aimed_at if region in regions]:
-            of_regions.append(StoryFault(fault.kind, f"{told.sentence.removesuffix('.')} (region {own[0]})."))
+            of_regions.append(StoryFault(fault.kind, f"{described.sentence.removesuffix('.')} (region {own[0]})."))
         elif hits_stores and any(target in stores for target in fault.targets):
-            of_stores.append(told)
+            of_stores.append(described)
         else:
-            others.append(told)
+            others.append(described)
     return [*of_regions, *of_stores], others
 
 

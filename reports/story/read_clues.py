@@ -79,7 +79,7 @@ def _former_leader(record: Record, read: TracedRequest) -> Iterator[Clue]:
     if _stepped_down(record, read):
         yield Clue(observed, f"{inferred} did not end, not even when it stepped down.", (heir,))
     elif order and (own is None or own.time < order.time):
-        observed += f" It had itself told another replica to take over, at {instant(order.time)}, but not stepped down."
+        observed += f" It had begun a transfer of leadership at {instant(order.time)}, but had not stepped down."
         yield Clue(observed, f"{inferred} it had to give up at the transfer.", (order, heir))
     else:
         yield Clue(f"{observed} Its log has no transfer of leadership.", f"{inferred} should have expired.", (heir,))
