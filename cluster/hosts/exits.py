@@ -224,5 +224,7 @@ def cut(line: str) -> str:
     """Shorten a line of a log for a message. The place of a panic remains, even after a long backtrace."""
     if len(line) <= _LENGTH:
         return line
-    end = line.rfind(" [location=", _LENGTH)
-    return f"{line[:_LENGTH]} ..." + (line[end : end + _LENGTH] if end >= 0 else "")
+    place = line.rfind(" [location=")
+    if 0 <= place <= _LENGTH:
+        return line[: place + _LENGTH]
+    return f"{line[:_LENGTH]} ..." + (line[place : place + _LENGTH] if place >= 0 else "")

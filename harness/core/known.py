@@ -10,7 +10,10 @@ import msgspec
 _BUG_REPORT: Final = re.compile(r"https?://\S+?/([^/\s]+)(?:/-)?/(?:issues|pull|merge_requests)/(\d+)(?:[/?#]\S*)?")
 # Different panics can have the same message, such as that of ``Option::unwrap``, so their places in the source remain.
 _VARYING: Final = re.compile(
-    r"(?P<place>[\w./@-]+\.(?:rs|go|cc|h):\d+)|0x[0-9a-f]+|(?<!\w)[+-]?\d+|\b(?=\w*\d)[0-9a-f]+\b|\d+", re.IGNORECASE
+    r"(?P<place>[\w./@-]+\.(?:rs|go|cc|h):\d+)"
+    r"|\b[0-9a-f]{8,}(?:-[0-9a-f]{4,})*\b"  # a key in hex, or a UUID
+    r"|0x[0-9a-f]+|(?<!\w)[+-]?\d+|\b(?=\w*\d)[0-9a-f]+\b|\d+",
+    re.IGNORECASE,
 )
 
 

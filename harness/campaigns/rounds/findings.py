@@ -23,6 +23,7 @@ from quorumquake.reports.wording import leading_first, note_of
 _SIGNATURE: Final = 60  # characters at the start of a message; later ones often quote keys and regions
 _SUMMARY: Final = 1_000  # characters
 _SOURCE_LINE: Final = re.compile(r"\[location=[^]]+\]")
+_BACKTRACE: Final = re.compile(r" \[backtrace=.*?(?= \[location=|$)")
 _TRAITS: Final = 6  # the most that a finding names
 _FOLDERS_OF_ANOMALY: Final = 10  # different bugs can cause the same anomaly
 _FOLDERS_OF_OTHERS: Final = 2
@@ -58,7 +59,7 @@ def failure_symptom(error: str) -> Symptom:
 
 def _anomaly_symptom(anomaly: Anomaly, signature: str) -> Symptom:
     text = " ".join(anomaly.explanation.removeprefix(f"{anomaly.name}: ").split())
-    return Symptom(anomaly.name, signature, printable(text, _SUMMARY))
+    return Symptom(anomaly.name, signature, printable(_BACKTRACE.sub("", text), _SUMMARY))
 
 
 def crash_signature(anomaly: Anomaly) -> str:

@@ -312,6 +312,7 @@ def test_a_draft_covers_the_same_bug_in_the_next_run_and_no_other(folder, tmp_pa
         ),
         (["SIGSEGV: segmentation violation", "\truntime/os_linux.go:73 +0x1"], "SIGSEGV: segmentation violation"),
         (["thread 'apply-0' panicked at src/a.rs:5:9:", "oops 7"], "thread 'apply-*' panicked at src/a.rs:5:*: oops *"),
+        (["panic: id 7f3e90aa-beef-4eda-b66d-6215d287ad46 at key 7480FF00AB"], "panic: id * at key *"),
         ([], ""),
         (["[2026/12/24 10:00:02.000 +00:00] [INFO] [peer.rs:5] [hello]"], ""),
     ],

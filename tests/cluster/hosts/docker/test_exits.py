@@ -210,8 +210,9 @@ def test_long_lines_of_a_log_are_cut():
     assert line.endswith(" ...")
 
 
-def test_the_place_of_a_panic_survives_a_long_backtrace():
+@pytest.mark.parametrize("length", [520, 550, 40_000])
+def test_the_place_of_a_panic_survives_a_long_backtrace(length):
     place = "[location=components/raftstore/src/store/peer.rs:1234] [thread_name=apply-0]"
-    (line,) = explain_exit(1, [f'[FATAL] [lib.rs:563] ["oops"] [backtrace="{"x" * 40_000}"] {place}'], PROFILE)[1]
+    (line,) = explain_exit(1, [f'[FATAL] [lib.rs:563] ["oops"] [backtrace="{"x" * length}"] {place}'], PROFILE)[1]
     assert len(line) < 1300
     assert line.endswith(place)
