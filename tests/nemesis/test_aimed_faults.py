@@ -94,6 +94,17 @@ def test_a_change_after_the_end_of_the_fault_does_not_verify_it(monkeypatch):
     assert not Stage(ends_when_lifted=True).perform("open-locks", "snapshot")[1].verified
 
 
+def test_an_order_that_pd_refuses_is_recorded_with_its_reason():
+    class Refusing(Stage):
+        async def hand_over(self, _key, _store):
+            raise OSError("the region is moving")
+
+    stage = Refusing()
+    _, evidence = stage.perform("open-locks", "snapshot")
+    assert (evidence.verified, evidence.measured["error"]) == (False, "the region is moving")
+    assert stage.held == []
+
+
 def test_it_waits_for_a_follower_that_has_caught_up():
     class Recovering(Stage):
         looks = 0
