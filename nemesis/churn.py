@@ -18,7 +18,8 @@ from quorumquake.nemesis.targets import FaultParams
 ROUND_MS: Final = 8_000
 EVERY_NS: Final = 10 * SECOND  # between two rounds, a fault that must be alone can begin
 GRACE_S: Final = 1.5  # for the changes that are under way when a round is over
-LANES: Final = 3  # changes at a time, each in its own part of the keys
+LANES: Final = 6  # changes at a time, each in its own part of the keys; other faults block many of them
+MOVE_ONE_IN: Final = 5  # cycles; a move takes several times as long as a split and a merge
 PAUSE_S: Final = 0.2  # between two cycles of a lane; PD may refuse every order at once
 MOST_BORDERS: Final = 16  # so that merges that fail cannot leave ever more regions
 
@@ -86,7 +87,7 @@ class Churn(InstantFault):
 
 
 async def _churn(faults: Faults, borders: Sequence[bytes], turn: int, ends_at: float, counts: dict[str, int]) -> None:
-    """Until ``ends_at``, take turns to move a replica, and to split and merge. Add what PD confirms to ``counts``."""
+    """Until ``ends_at``, split and merge, and sometimes move a replica. Add what PD confirms to ``counts``."""
 
     async def count(change: str, order: Awaitable[Evidence]) -> Evidence:
         evidence = await attempt(order)
@@ -95,8 +96,8 @@ async def _churn(faults: Faults, borders: Sequence[bytes], turn: int, ends_at: f
 
     while asyncio.get_running_loop().time() < ends_at:
         turn += 1
-        border = borders[turn // 2 % len(borders)]
-        if turn % 2:
+        border = borders[turn % len(borders)]
+        if turn % MOVE_ONE_IN == 0:
             await count("moves", faults.transfer_region(border))
         elif has_border(await count("splits", faults.split_region(border))):
             await count("merges", faults.merge_region(border))
