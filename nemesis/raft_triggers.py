@@ -30,6 +30,7 @@ from quorumquake.nemesis.targets import FaultParams, complete_key
 
 ENDS: Final = ("sender", "receiver")  # of the triggering message
 POLL_S: Final = 0.01
+LAG_S: Final = 9.0  # for a leader to cut its log beyond a follower, at a few writes a second
 SIDE_RULES: Final = itertools.count(-1, -1)  # the ids of a fault's further rules; the ids of faults are positive
 
 # The messages that an order to PD brings about. For all others, the fault only waits.
@@ -109,7 +110,7 @@ class Triggered(RaftFault, InstantFault):
 
     def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
         """Return a time limit that covers the longest hold and the longest strike."""
-        return self.watch_s + 2 * LONGEST_MS / 1000
+        return LAG_S + self.watch_s + 2 * LONGEST_MS / 1000
 
     def effects(self, store: str, topology: Topology) -> list[Effect]:  # noqa: ARG002
         """Return what the strike does to a store; by default nothing."""
@@ -119,9 +120,8 @@ class Triggered(RaftFault, InstantFault):
     async def prepared(self, plan: FaultParams, situation: Situation) -> AsyncIterator[RegionMembers]:
         """Keep in force what must precede the triggering message; yield the region to watch, with id 0 for any."""
         members = members_at(plan, situation)
-        link = (members.leader, members.followers[0])
-        no_entries = RaftRule(next(SIDE_RULES), "lose", (link,), members.region, ("append",))
-        async with ruling(no_entries, situation) if plan.get("lagging") else contextlib.nullcontext():
+        lags_throughout = plan.get("lagging") and not _lags_for_snapshot(plan)
+        async with ruling(_no_entries(members), situation) if lags_throughout else contextlib.nullcontext():
             yield members._replace(region=0) if plan["when"] in OF_BORDERS else members  # a split changes the region
 
     def strike_store(self, strike: Strike, situation: Situation) -> AbstractAsyncContextManager[Evidence]:
@@ -143,6 +143,8 @@ class Triggered(RaftFault, InstantFault):
         async with self.prepared(plan, situation) as members:
             rule = RaftRule(plan["id"], "hold", links, members.region, messages=messages, after=plan["when"])
             async with ruling(rule, situation), _provoking(plan, situation, members.followers[0]):
+                if _lags_for_snapshot(plan):
+                    await _lag(members, rule, situation)
                 seen = await _await_trigger(relay, rule, self.watch_s, situation)
                 store = self.store_to_strike(plan, seen, members)
                 if store in situation.down or store not in situation.topology.stores:
@@ -171,6 +173,25 @@ async def sleep_ms(ms: int, situation: Situation) -> None:
     await asyncio.sleep(min(ms / 1000, situation.ends_at - asyncio.get_running_loop().time()))
 
 
+def _lags_for_snapshot(plan: FaultParams) -> bool:
+    return bool(plan.get("lagging")) and plan["when"] == "snapshot"
+
+
+def _no_entries(members: RegionMembers) -> RaftRule:
+    """Return a rule that loses the entries that a region's leader sends to its first follower."""
+    return RaftRule(next(SIDE_RULES), "lose", ((members.leader, members.followers[0]),), members.region, ("append",))
+
+
+async def _lag(members: RegionMembers, rule: RaftRule, situation: Situation) -> None:
+    """Keep entries from the first follower for ``LAG_S``, or until ``rule`` is triggered.
+
+    The loss must end: a leader usually sends a snapshot only after the follower has rejected an entry.
+    """
+    async with ruling(_no_entries(members), situation):
+        with contextlib.suppress(NotApplicable):
+            await _await_trigger(cast("RaftMessages", situation.faults), rule, LAG_S, situation)
+
+
 async def _await_trigger(relay: RaftMessages, rule: RaftRule, watch_s: float, situation: Situation) -> RaftSighting:
     """Return the message that triggers a rule. Raise NotApplicable if none comes in time."""
     clock = asyncio.get_running_loop()
@@ -185,7 +206,7 @@ async def _await_trigger(relay: RaftMessages, rule: RaftRule, watch_s: float, si
 @contextlib.asynccontextmanager
 async def _provoking(plan: FaultParams, situation: Situation, follower: str) -> AsyncIterator[None]:
     """While the block runs, let PD change the region of the plan's key so that the triggering message is sent."""
-    if plan.get("lagging") and plan["when"] == "snapshot":  # the leader sends it when it has cut its log
+    if _lags_for_snapshot(plan):
         yield
         return
     orders = asyncio.create_task(_provoke(plan["when"], situation.keys, plan["key"], follower, situation.faults))

@@ -43,7 +43,7 @@ class Stage:
         self.steps.append("watch" if rule.after else rule.action)
 
     async def raft_tally(self, rule):
-        needs_no_order = rule.after in ("pre-vote", "heartbeat-response", "snapshot")
+        needs_no_order = rule.after in ("pre-vote", "heartbeat-response") or "end lose" in self.steps
         return self.tally if "merge" in self.steps or needs_no_order else RaftTally()
 
     async def remove_raft_rule(self, rule):
@@ -131,10 +131,11 @@ def test_the_election_of_another_fault_restarts_no_store():
     assert not stage.rules
 
 
-def test_a_follower_lags_until_its_snapshot_arrives_on_a_slow_disk():
+def test_a_follower_gets_entries_again_so_that_it_asks_for_its_snapshot(monkeypatch):
+    monkeypatch.setattr(raft_triggers, "LAG_S", 0.01)
     stage = Stage()
     assert stage.perform("raft-slow-disk", when="snapshot", lagging=True, store="receiver")[1].verified
-    assert stage.steps == ["lose", "watch", "slowed kv3", "release", "undo", "end lose"]
+    assert stage.steps == ["watch", "lose", "end lose", "slowed kv3", "release", "undo"]
 
 
 def test_the_disk_stalls_before_the_change_is_ordered():

@@ -66,7 +66,7 @@ class Focus(msgspec.Struct, frozen=True):
 FOCUSES: Final = {
     "raft-hand-over": Focus(5, {"read-from": ("follower",)}),
     "raft-slow-disk": Focus(
-        8,
+        12,
         {"read-from": ("safe-ts",), "locks": ("optimistic",), "commit": ("one-phase", "one-phase", "async")},
         needs=("disk-slow",),
         settings={LOG_LIMIT: SHORT_LOG},
