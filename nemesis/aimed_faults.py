@@ -19,7 +19,6 @@ from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.churn import attempt
-from quorumquake.nemesis.churn import attempt
 from quorumquake.nemesis.effects import Late
 from quorumquake.nemesis.fault import InstantFault, Parameter
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
@@ -186,7 +185,7 @@ async def _inject_during_change(
         await asyncio.sleep(trap.before_s)
         if not await is_ready():
             return None
-        change = tasks.create_task(attempt(order(began)))
+        change = tasks.create_task(order(began))
         await asyncio.wait([change], timeout=trap.release_s or CHANGE_S)
         is_inside = change.done()
         held = await requests.hold(shield)
