@@ -3,7 +3,7 @@
     python benchmarks/bench_report.py [OPERATIONS [HISTORY ...]]        (default: 100000, and all histories)
 
 The goals for 100,000 operations are 10 s, 10 MB and 2 s. The run has all evidence; see report_runs.py.
-"write" is what the report adds to a run, on the wall clock. Three processes share it; "CPU" is their sum.
+"write" is what the report adds to a run, on the wall clock. Four processes share it; "CPU" is their sum.
 "open" is the best of three tries on the wall clock; "CPU" is what the page's process had used by then.
 """
 

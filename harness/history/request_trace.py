@@ -106,13 +106,16 @@ class RequestTrace:
             lambda request: bool(request.faults) and since <= request.sent <= until,
         )
 
-    def under_way(self, windows: Mapping[int, tuple[int, int, int]]) -> Iterator[tuple[int, Route]]:
+    def under_way(
+        self, windows: Mapping[int, tuple[int, int, int]], span: tuple[float, float]
+    ) -> Iterator[tuple[int, Route]]:
         """Yield each request that was under way in a window, after the key of that window, in no fixed order.
 
         A window is a region, or 0 for all, and the first and last time. This query is fast enough for a whole run.
+        It may skip the requests of operations outside ``span``, a first and a last time.
         """
         origin = self._origin or 0
-        for block in self._blocks:
+        for block in filter(self._overlapping(*span), self._blocks):
             first, last = block.first - origin, block.last - origin + _LONGEST_WAIT
             near = [key for key, (_, since, until) in windows.items() if first <= until and since <= last]
             if not near:

@@ -148,9 +148,14 @@ def _title(op: Op) -> str:
         return title_of(op)
     phrases: list[str] = []
     for f, key, value in steps[:12]:
-        action = "read" if f == "r" else f"{'write' if f == 'w' else f} {_text(value, 20)} to"
-        phrases.append(f"{action} {_text(key, 20)}")
+        action = "read" if f == "r" else f"{'write' if f == 'w' else f} {_word(value)} to"
+        phrases.append(f"{action} {_word(key)}")
     return ", ".join(phrases)
+
+
+def _word(value: Any) -> int | str:
+    """Return a key or a value for a title. Most are small integers, which need no check."""
+    return value if type(value) is int and value.bit_length() < 64 else _text(value, 20)
 
 
 def _fields(entry: TimelineEntry) -> dict[Any, Any]:

@@ -17,6 +17,7 @@ import msgspec
 
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import instant, printable
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.request_notes import afterwards_in, fault_phrase, note_phrase, request_notes
 from quorumquake.harness.history.request_trace import RequestTrace, timestamps_of
@@ -25,6 +26,7 @@ from quorumquake.reports.raft_scope import raft_scope
 
 _LISTED: Final = 12  # faults of one operation's requests
 _TEXT: Final = 200  # characters
+_LATEST_NS: Final = 60 * SECOND  # from the end of an operation to a request that we made late
 _TIME: Final = itemgetter(0)
 
 # A time within the operation, the position of the Raft fault or None for a fault of the request, and the words.
@@ -57,7 +59,7 @@ class HitFinder:
         names: Mapping[str, str],
         span: tuple[int, int],
     ) -> None:
-        """Search the trace within ``span``, in ns. ``names`` has the name of the node at each address."""
+        """Search the trace for the operations within ``span``, in ns. ``names`` has the node at each address."""
         self._names = names
         self._afterwards = afterwards_in(faults)
         self._of_process: defaultdict[int | str, list[_Hit]] = defaultdict(list)
@@ -65,7 +67,7 @@ class HitFinder:
         self.notes: list[str] = []
         if trace:
             self._add_request_faults(trace, span)
-            self._add_raft_faults(trace, faults)
+            self._add_raft_faults(trace, faults, span)
             for hits in (*self._of_process.values(), *self._of_timestamp.values()):
                 hits.sort(key=_TIME)
             self.notes = [printable(gap) for gap in trace.gaps()]
@@ -104,16 +106,16 @@ class HitFinder:
         return found
 
     def _add_request_faults(self, trace: RequestTrace, span: tuple[int, int]) -> None:
-        for request in trace.faulted(*span):
+        for request in trace.faulted(span[0], span[1] + _LATEST_NS):
             store = self._names.get(request.store, request.store)
             where = ", ".join(filter(None, (store, f"region {request.region}", instant(request.sent))))
             for fault, ms in request.faults:
                 self._add(request, None, f"{fault_phrase(fault, request.type, ms)} ({where})")
 
-    def _add_raft_faults(self, trace: RequestTrace, faults: Sequence[InjectedFault]) -> None:
+    def _add_raft_faults(self, trace: RequestTrace, faults: Sequence[InjectedFault], span: tuple[int, int]) -> None:
         scopes = {at: scope for at, fault in enumerate(faults) if (scope := raft_scope(fault))}
         windows = {at: (scope.region, faults[at].start_ns, faults[at].end_ns) for at, scope in scopes.items()}
-        for at, route in trace.under_way(windows):
+        for at, route in trace.under_way(windows, span):
             store = self._names.get(route.store, route.store)
             if scopes[at].has_store(store):
                 self._add(route, at, f"{route.type} ({store}, region {route.region})")

@@ -7,6 +7,7 @@ A line of operations has two blocks, with a space between them: their details an
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import Any, Final
 
 import msgspec
@@ -91,8 +92,8 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         limit = limit if len(every) <= limit else min(limit, _IN_WINDOWS)
         kept = select_operations(history, moments, scene.named_positions(), limit)
         left = room - sum(map(len, logs.values())) - len(kept.begins) * (_PER_OPERATION + keys * _PER_KEY)
-        details = OperationBlocks(len(kept.begins), int(min(left, room * 0.7)), set(scene.named_positions()))
-        index, blocks = _describe(history, scene, kept, AccessCollector(sample), details, extras=extras)
+        for_details = int(min(left, room * 0.7))
+        index, blocks = _describe(history, scene, kept, AccessCollector(sample), for_details, extras=extras)
         if kept.windows is not None:
             index["notes"].insert(0, _explain_windows(len(kept.begins), len(every), around))
         text = "\n".join([pack(shared | index), *blocks, *logs.values()])
@@ -121,26 +122,32 @@ def _describe(
     scene: Scene,
     kept: KeptOperations,
     accesses: AccessCollector,
-    details: OperationBlocks,
+    room: int,
     *,
     extras: Extras,
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the data of the HTML timeline for the ``kept`` operations: an index, and compressed text blocks.
 
     The index has what is needed to draw them, such as times, outcomes and processes. The blocks have the operations'
-    details, followed by the keys' version histories.
+    details in ``room`` bytes, followed by the keys' version histories.
     """
     begins, ends = kept.begins, history.pair[kept.begins]
     named = set(scene.named_positions())
-    of_details, (of_keys, key_blocks, versions) = compute_both(
-        lambda: _pack_details(history, scene, begins, details, extras),
+    details, (of_keys, key_blocks, versions) = compute_both(
+        lambda: _pack_details(history, scene, begins, room, extras),
         lambda: _pack_accesses(history, begins, accesses, extras.names),
         in_parallel=history.n >= PARALLEL_ENTRIES,
     )
     numbers = {at: number for number, at in enumerate(begins.tolist()) if at in named}
+    notes = [*scene.notes, *details.notes]
+    if details.shortened_to:
+        notes.append(f"Outside the proofs, values may be cut to {details.shortened_to} characters.")
     used, f = np.unique(history.f[begins], return_inverse=True)
     index = {
         "windows": None if kept.windows is None else [scene.clock[list(span)].tolist() for span in kept.windows],
+        "notes": notes,
+        "marks": details.marks,
+        "indexSteps": [after - before for before, after in pairwise([0, *details.indices])],
         "beginSteps": np.diff(scene.clock[begins], prepend=0).tolist(),
         "length": np.where(ends < 0, -1, scene.clock[ends] - scene.clock[begins]).tolist(),
         "outcome": (np.where(ends < 0, INFO_CODE, history.type[ends]) - 1).tolist(),
@@ -153,14 +160,44 @@ def _describe(
         "blockOps": BLOCK_OPS,
     }
     operations = map(" ".join, zip(details.blocks, key_blocks, strict=True))
-    return index | of_details | of_keys, [*operations, *versions]
+    return index | of_keys, [*operations, *versions]
 
 
-def _pack_details(
-    history: History, scene: Scene, begins: Longs, details: OperationBlocks, extras: Extras
-) -> dict[str, Any]:
-    """Add the operations that begin at these positions to ``details``. Return their numbers, marks and notes."""
-    finder = HitFinder(scene.faults, extras.requests, extras.names, (int(history.time[0]), int(history.time[-1])))
+class _Details(msgspec.Struct):
+    """The packed details of consecutive operations, with each one's number in the file and its marks of faults."""
+
+    blocks: list[str]
+    indices: list[int]
+    marks: list[int]
+    notes: list[str]
+    shortened_to: int | None
+
+
+def _pack_details(history: History, scene: Scene, begins: Longs, room: int, extras: Extras) -> _Details:
+    """Pack the operations that begin at these positions into ``room`` bytes; those of a long history in two halves."""
+    middle = len(begins) // (2 * BLOCK_OPS) * BLOCK_OPS
+    if history.n < PARALLEL_ENTRIES or not middle:
+        return _pack_part(history, scene, begins, room, extras)
+    share = room * middle // len(begins)
+    first, second = compute_both(
+        lambda: _pack_part(history, scene, begins[:middle], share, extras),
+        lambda: _pack_part(history, scene, begins[middle:], room - share, extras),
+        in_parallel=True,
+    )
+    return _Details(
+        first.blocks + second.blocks,
+        first.indices + second.indices,
+        first.marks + second.marks,
+        list(dict.fromkeys(first.notes + second.notes)),
+        min(filter(None, (first.shortened_to, second.shortened_to)), default=None),
+    )
+
+
+def _pack_part(history: History, scene: Scene, begins: Longs, room: int, extras: Extras) -> _Details:
+    since = int(history.time[begins].min(initial=history.time[-1]))
+    until = int(history.time[history.pair[begins]].max(initial=since))  # without a completion, -1 gives the last time
+    finder = HitFinder(scene.faults, extras.requests, extras.names, (since, until))
+    details = OperationBlocks(len(begins), room, set(scene.named_positions()))
     indices: list[int] = []
     marks: list[int] = []
     for first in range(0, len(begins), BLOCK_OPS):
@@ -173,11 +210,7 @@ def _pack_details(
             indices.append(history.number(invocation.index))
             details.add(TimelineEntry(invocation, last, indices[-1], trace.id if trace else "", exact, hits))
         details.end_block()
-    notes = [*scene.notes, *finder.notes]
-    if details.shortened_to:
-        notes.append(f"Outside the proofs, values may be cut to {details.shortened_to} characters.")
-    steps = [after - before for before, after in zip([0, *indices], indices, strict=False)]
-    return {"indexSteps": steps, "marks": marks, "notes": notes}
+    return _Details(details.blocks, indices, marks, finder.notes, details.shortened_to)
 
 
 def _pack_accesses(

@@ -19,20 +19,19 @@ TRIGGER = {"region": 7, "sender": "kv1", "receiver": "kv2"}
 
 
 def under_fault(notes=(), **changes):
-    """Raft messages are held from second 1 to 5. One process writes from second 2 to 4, and from 6 to 8."""
+    """Raft messages are held from second 1 to 5. One process writes from second 0 to 4, and from 6 to 8."""
     measured = {"region": 7, "links": ["kv1>kv3"], "held": {"append": 7}, **changes}
     start = Op(0, SECOND, "nemesis", "info", "start-raft-messages", {"id": 1, "evidence": {"measured": measured}})
     stop = Op(0, 5 * SECOND, "nemesis", "info", "stop-raft-messages", {"id": 1})
 
-    def write(second, **ext):
-        return Op(0, second * SECOND, 0, "invoke", "write", 1), Op(
-            0, (second + 2) * SECOND, 0, "ok", "write", 1, ext=ext
-        )
+    def write(begin, end, **ext):
+        return Op(0, begin * SECOND, 0, "invoke", "write", 1), Op(0, end * SECOND, 0, "ok", "write", 1, ext=ext)
 
-    return History.from_ops([start, start, *write(2, start_ts=50, request_faults=notes), stop, stop, *write(6)])
+    invocation, completion = write(0, 4, start_ts=50, request_faults=notes)
+    return History.from_ops([invocation, start, start, completion, stop, stop, *write(6, 8)])
 
 
-def request(sent=3, answered=4, began=2, error="", origin=0, **changes):
+def request(sent=3, answered=4, began=0, error="", origin=0, **changes):
     """A prewrite of the first write. The times are in seconds."""
     fields = {"process": 0, "start_ts": 50, "store": "10.0.0.1:20160", "region": 7, **changes}
     answer = StoreAnswer(origin + int(answered * SECOND), error)
