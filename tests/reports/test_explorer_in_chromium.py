@@ -228,7 +228,7 @@ def test_the_panel_has_the_faults_that_hit_an_operation(browser, tmp_path):
     folder = RunFolder(tmp_path)
     write_trace(folder, [request(store=NODE, faults=(("delayed", 319),))])
     folder.report.write_text(render_report(made.results(), under_fault(links=["kv1>*"]), folder=folder), "utf-8")
-    with visit(browser, f"{folder.report.as_uri()}#op=2") as page:
+    with visit(browser, f"{folder.report.as_uri()}#op=0") as page:
         assert f"its Prewrite arrived 319 ms late ({NODE}, region 7, 3.000 s)" in text(page, "panel")
         assert "raft-messages held 7 append from kv1 to any store, within 1.000 to 5.000 s" in text(page, "panel")
         assert (page.is_visible("#x-request-mark"), page.is_visible("#x-raft-mark")) == (True, True)
