@@ -13,7 +13,7 @@ import ipaddress
 import os
 import ssl
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
 
 import httpx
 
@@ -90,6 +90,19 @@ async def knock(host: str, port: int) -> bool:
     return True
 
 
+class _HandshakeGuard:
+    """Closes the connection of a request that is cancelled during its TLS handshake. httpcore leaves that open."""
+
+    def __init__(self) -> None:
+        self._stream: Any = None
+
+    async def on_event(self, name: str, details: dict[str, Any]) -> None:
+        if name.endswith("connect_tcp.complete"):
+            self._stream = details["return_value"]
+        elif name.endswith("start_tls.failed") and self._stream:
+            await self._stream.aclose()
+
+
 class RoutedTransport(httpx.AsyncBaseTransport):
     """Lets a client of httpx follow the routes, also those that begin after it was made."""
 
@@ -103,6 +116,7 @@ class RoutedTransport(httpx.AsyncBaseTransport):
         if port not in self._by_port:
             proxy = f"http://{LOOPBACK}:{port}" if port else None
             self._by_port[port] = httpx.AsyncHTTPTransport(verify=self._verify, trust_env=False, proxy=proxy)
+        request.extensions = {"trace": _HandshakeGuard().on_event, **request.extensions}
         return await self._by_port[port].handle_async_request(request)
 
     async def aclose(self) -> None:
