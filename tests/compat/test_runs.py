@@ -10,7 +10,7 @@ from tests.compat.conftest import HERE, call
 
 RUNS = sorted(str(path.parent.relative_to(HERE)) for path in HERE.glob("runs/*/*/*/spec.json"))
 OLD = [run for run in RUNS if run.split("/")[1] in ("5c397c9", "1e0c9c4")]
-WITHOUT_NOTE = ("tso", "a653719", "fc6b3d7", "c967d5a", "dea329fd")  # these lack nothing that a check needs
+WITHOUT_NOTE = ("tso", "a653719", "fc6b3d7", "c967d5a", "dea329fd", "61a251f0")  # a check needs nothing more
 
 
 def keys_of(value, path=""):

@@ -1,0 +1,72 @@
+"""What 61a251f0 stored besides histories opens whole: a tally, a folder of ``fuzz``, a trace and MVCC records."""
+
+import json
+import re
+
+import msgspec
+import pytest
+
+from quorumquake.harness.campaigns.rounds.command import summarise_search
+from quorumquake.harness.campaigns.rounds.draw import draw_recipe, usual_nemeses
+from quorumquake.harness.campaigns.rounds.tally import TALLY, read_tally
+from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.steps import Program
+from quorumquake.harness.history.mvcc_records import read_captures
+from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.reports.fuzz import FuzzResult, render_fuzz
+from tests.compat.conftest import call
+
+
+def is_kept(stored, read):
+    """Whether ``read`` has every value of ``stored``. It may have further fields."""
+    if isinstance(stored, dict):
+        return all(name in read and is_kept(value, read[name]) for name, value in stored.items())
+    if isinstance(stored, list):
+        return len(stored) == len(read) and all(map(is_kept, stored, read))
+    return stored == read
+
+
+def as_json(value):
+    return json.loads(msgspec.json.encode(value))
+
+
+@pytest.fixture
+def stored(files):
+    return files / "files" / "61a251f0"
+
+
+def test_a_search_keeps_its_rounds_and_draws_the_next_one(stored):
+    folder = stored / "search"
+    tally = read_tally(folder)
+    assert is_kept(json.loads((folder / TALLY).read_text()), as_json(tally))
+    summary = summarise_search(folder, tally, usual_nemeses(), ExitCode.ANOMALY)
+    assert summary.rounds == 25
+    assert {"non-sequential", "server-crash", "stuck-call"} <= {finding.name for finding in summary.findings}
+    assert draw_recipe(tally, 26, usual_nemeses()).seed not in {each.recipe.seed for each in tally.rounds}
+
+
+def test_a_folder_of_fuzz_keeps_its_finding(stored, tmp_path):
+    folder = stored / "fuzz-crash"
+    text = (folder / "fuzz.json").read_text()
+    result = msgspec.json.decode(text, type=FuzzResult)
+    assert is_kept(json.loads(text), as_json(result))
+    assert "reader.rs:237" in render_fuzz(result)
+    (finding,) = result.findings
+    assert msgspec.json.decode((folder / "finding-1/program.json").read_text(), type=Program) == finding.trace.program
+    entry = (folder / "finding-1/known.toml").read_text().replace('link = ""', 'link = "https://example.org/1"')
+    (tmp_path / "known.toml").write_text(re.sub(r"until = .*", "until = 2999-01-01", entry))
+    assert read_known(tmp_path / "known.toml")[0].describes("server-crash", finding.signature)
+
+
+@pytest.mark.long
+def test_a_run_keeps_its_trace_and_its_records(files, tmp_path):
+    (path,) = files.glob("runs/61a251f0/register/*")
+    folder = RunFolder(path)
+    trace = RequestTrace(folder)
+    assert len(trace.between(0, 10**13)) == 9_402
+    assert trace.gaps() == []
+    assert is_kept(json.loads(folder.records.read_text()), as_json(read_captures(folder)))
+    done = call("bug-report", path, "--out", tmp_path)
+    assert done.code == 0, done
