@@ -151,10 +151,12 @@ class TikvProfile(ServerProfile):
 
     # TiKV logs a panic as [FATAL] with a backtrace and exits with 1. PD logs it as [FATAL] [panic], or leaves it to Go,
     # which prints "panic: " and exits with 2. [FATAL] alone can be an error such as a wrong configuration.
+    # A user's own servers may log as JSON, and PD without the caller.
     panic = re.compile(
         r"\[FATAL\].*\[backtrace="
         r'|"level":"FATAL".*"backtrace":'
-        r'|\[FATAL\] \[[^]]*\] \["?panic"?\]'
+        r'|\[FATAL\] (?:\[[^]]*\] )?\["?panic"?\]'
+        r'|"level":"FATAL".*"message":"panic"'
         f"|{FAILPOINT_PANIC_LINE.pattern}|{ServerProfile.panic.pattern}"
     )
 

@@ -20,7 +20,7 @@ _EVENTS: Final = 6
 _LINES: Final = 40
 _FRAMES: Final = 120  # lines of a backtrace
 _REGION: Final = re.compile(r"\bregion(?:[ _]id)?[ =:]+(\d{1,18})\b")
-_BACKTRACE: Final = re.compile(r'\[(?:backtrace|stack)="(.*?)(?:"\]|$)')
+_BACKTRACE: Final = re.compile(r'(?:\[|,")(?:backtrace|stack)(?:=|":)"(.*?)(?:"\]|(?<!\\)"[,}]|$)')  # text or JSON
 _ESCAPED_QUOTE: Final = re.compile(r'\\+"')
 
 
