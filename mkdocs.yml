@@ -95,6 +95,7 @@ nav:
       - reference/gate-file.md
       - reference/hosts-file.md
       - reference/scenarios.md
+      - reference/server-settings.md
       - reference/limits.md
       - reference/report.md
       - reference/run-folder.md

@@ -5,26 +5,18 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection
 from functools import partial
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.tikv.data_archive import ArchiveWriter
-from quorumquake.cluster.tikv.layout import DATA, FOLDER, plain_settings
-from quorumquake.cluster.tikv.settings import value_at
+from quorumquake.cluster.tikv.layout import DATA
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.kept_data import KeptData, KeptNode
 from quorumquake.harness.system.aio import all_of
 
 _PLACEHOLDER: Final = f"{DATA}/space_placeholder_file"  # gigabytes of zeros, which TiKV allocates anew at its start
-_FOLDER_KEYS: Final = (
-    "raft-engine.dir",
-    "raftstore.raftdb-path",
-    "raftdb.wal-dir",
-    "rocksdb.wal-dir",
-    "rocksdb.titan.dirname",
-)
 
 
 async def save_data(hosts: Collection[DockerHost], options: DockerOptions, folder: Path) -> KeptData:
@@ -35,7 +27,6 @@ async def save_data(hosts: Collection[DockerHost], options: DockerOptions, folde
     Raises:
         EnvironmentFailure: the data is too large, or a part of it cannot be had.
     """
-    _require_usual_folders(options)
     # A run that ends while a store joins or leaves has a host without a server.
     existing = [host for host in hosts if (await host.state()).status != "gone"]
     await all_of(host.order("kill") for host in existing)
@@ -45,13 +36,6 @@ async def save_data(hosts: Collection[DockerHost], options: DockerOptions, folde
     finally:
         writer.is_cancelled = True
     return KeptData(size=writer.size, subnet=options.subnet, nodes=tuple(nodes))
-
-
-def _require_usual_folders(options: DockerOptions) -> None:
-    settings = plain_settings(options, "tikv")
-    for key in _FOLDER_KEYS:
-        if not PurePosixPath(value_at(settings, key) or DATA).is_relative_to(FOLDER):
-            raise EnvironmentFailure(f"{key} in --kv-config names a folder outside {FOLDER}")
 
 
 async def _save_node(host: DockerHost, writer: ArchiveWriter) -> KeptNode:

@@ -122,10 +122,13 @@ class ClusterLayout(msgspec.Struct, frozen=True):
         return [PROGRAMS[node.role], *common, *flags]
 
 
-def config_of(options: DockerOptions, role: str, on_top: Sequence[str] = ()) -> bytes:
+def config_of(
+    options: DockerOptions, role: str, on_top: Sequence[str] = (), fitted: dict[str, Any] | None = None
+) -> bytes:
     """The configuration file of a server: the user's, or else ours for small machines, with the layers of the options.
 
-    ``on_top`` has lines of TOML that are the top layer of a store; see ``store_setup.py``.
+    ``on_top`` has lines of TOML that are the top layer of a store, and ``fitted`` replaces the settings of the
+    user's file; see ``store_setup.py``.
 
     Raises:
         EnvironmentFailure: the user's file cannot be read.
@@ -135,11 +138,12 @@ def config_of(options: DockerOptions, role: str, on_top: Sequence[str] = ()) -> 
         layers = [*store_layers(options).values(), parse_toml("\n".join(on_top), "the added settings")]
     else:
         layers = [_pd_layer(options)]
-    if not any(layers):
+    if fitted is None and not any(layers):
         return _plain_config(options, role)
     import tomlkit  # noqa: PLC0415 (slow, and only needed here)
 
-    return tomlkit.dumps(functools.reduce(laid_over, layers, plain_settings(options, role))).encode()
+    below = plain_settings(options, role) if fitted is None else fitted
+    return tomlkit.dumps(functools.reduce(laid_over, layers, below)).encode()
 
 
 def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:

@@ -1,7 +1,7 @@
-"""Builds the configuration of new stores, and reports how it differs from the user's file.
+"""Builds the configuration of new servers, and reports how it differs from the user's files.
 
-The keys in a user's file stay as they are, unless an option overrides them. The harness adds only keys without which
-this machine or this run cannot work.
+The keys in a user's file stay as they are, unless an option or a rule in ``fitted_settings.py`` overrides them. The
+harness adds only keys without which this machine or this run cannot work.
 """
 
 from __future__ import annotations
@@ -13,12 +13,13 @@ from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.cluster.tikv import leases
+from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
 from quorumquake.cluster.tikv.layout import config_of, plain_settings, replicas_of, store_layers
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, draw_settings, refuses_titan, too_new_for
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
-from quorumquake.harness.core.errors import QuorumquakeError
+from quorumquake.harness.core.errors import QuorumquakeError, UsageError
 
 ONE_REPLICA: Final = (
     "max-replicas is 1, so each fault of a store takes its regions away: the run tests no replication, and may show "
@@ -69,7 +70,7 @@ class RunNeeds(NamedTuple):
 
 
 class StoreSetup:
-    """Decides the settings of the stores in a new cluster. All methods raise like ``layout.config_of``.
+    """Decides the settings of the servers in a new cluster. All methods raise like ``layout.config_of``.
 
     Args:
         options: those of the cluster.
@@ -89,7 +90,7 @@ class StoreSetup:
         self.version = options.version
 
     @functools.cached_property
-    def _given(self) -> Table:
+    def _given(self) -> dict[str, Any]:
         """The user's settings; none without a file."""
         return plain_settings(self._options, "tikv") if self._options.kv_config else {}
 
@@ -99,9 +100,28 @@ class StoreSetup:
         layers = store_layers(self._options).values()
         return functools.reduce(laid_over, layers, plain_settings(self._options, "tikv"))
 
+    @functools.cached_property
+    def _given_for_pd(self) -> dict[str, Any] | UsageError:
+        """The user's settings of PD, or why we cannot read them. PD then gets the file as it is, and judges it."""
+        try:
+            return plain_settings(self._options, "pd") if self._options.pd_config else {}
+        except UsageError as error:
+            return error
+
+    @functools.cached_property
+    def _fitted(self) -> dict[str, Fitted]:
+        """The user's settings by role, with paths, addresses and logs that fit a cluster in Docker."""
+        of_pd = {} if isinstance(self._given_for_pd, UsageError) else self._given_for_pd
+        return {"tikv": fit_settings("tikv", self._given), "pd": fit_settings("pd", of_pd)}
+
     def config(self, role: str) -> bytes:
         """Return the configuration file of a server."""
-        return config_of(self._options, role, [*self.added(), *self.varied()])
+        settings, changes = self._fitted[role]
+        return config_of(self._options, role, [*self.added(), *self.varied()], settings if changes else None)
+
+    def files(self, role: str) -> dict[str, bytes]:
+        """Return the other files that a server needs before it starts, by their paths."""
+        return self._fitted[role].files()
 
     def public_settings(self, role: str) -> list[str]:
         """Return a server's configuration as lines of TOML, without the table ``security``, which may have secrets."""
@@ -163,6 +183,11 @@ class StoreSetup:
             f"added to {file}, because {why}: {', '.join(as_lines(each))}" for why, each in self._additions.items()
         ]
         notes += [f"{option} changes keys of {file}: {', '.join(each)}" for option, each in self.overridden().items()]
+        for role, name in (("tikv", file), ("pd", self._options.pd_config)):
+            reasons = self._fitted[role].by_reason().items()
+            notes += [f"changed in {name}, because {why}: {', '.join(each)}" for why, each in reasons]
+        if isinstance(self._given_for_pd, UsageError):
+            notes.append(f"warning: PD gets its paths, addresses and logs unchecked, because {self._given_for_pd}")
         if self._needs.seed is not None and (unsafe := too_new_for(self.version)):
             notes.append(f"not varied, because of a known panic in TiKV {self.version}: {', '.join(unsafe)}")
         if replicas_of(self._options) == 1 and self._needs.store_faults:
@@ -171,8 +196,14 @@ class StoreSetup:
 
     def describe(self) -> dict[str, list[str]]:
         """Return the settings that differ from the user's file or ours, for the run folder."""
-        overridden = [change for changes in self.overridden().values() for change in changes]
-        found = {"added_settings": self.added(), "overridden_settings": overridden, "varied_settings": self.varied()}
+        by_options = [change for changes in self.overridden().values() for change in changes]
+        by_rules = {role: [change.describe() for change in each.changes] for role, each in self._fitted.items()}
+        found = {
+            "added_settings": self.added(),
+            "overridden_settings": by_options + by_rules["tikv"],
+            "overridden_pd_settings": by_rules["pd"],
+            "varied_settings": self.varied(),
+        }
         return {name: lines for name, lines in found.items() if lines}
 
     def _lacks(self, key: str) -> bool:
