@@ -15,12 +15,13 @@ UV := uv==0.13.15
 unexport PYTHONDONTWRITEBYTECODE # the tests start hundreds of processes, which start faster from bytecode
 MAKEFLAGS += --no-print-directory
 
-.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others test-real bench docs site pictures wheels lock clean
+.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others test-beds test-real bench docs site pictures wheels lock clean
 
 help:
 	@echo "make demo       set up, then test a simulated cluster under all faults"
 	@echo "make test       set up, then lint, types, import order and the quick tests"
-	@echo "make test-long  the other tests: many seeds, Docker, Go, Rust, SQL, Chromium"
+	@echo "make test-long  the longer tests: many seeds, Docker, Go, Chromium"
+	@echo "make test-beds  those that need a special bed; BED=NAME chooses one"
 	@echo "make test-real  trials on PD and TiKV in Docker; VERSION=TAG chooses the release"
 	@echo "make scripts    lint and types of the report's scripts; part of test-long"
 	@echo "make docs       write the tables of the manual that come from the code"
@@ -76,19 +77,35 @@ scripts: node_modules/.package-lock.json
 	$(WITH_NODE) node_modules/.bin/biome check --error-on-warnings
 	$(WITH_NODE) node_modules/.bin/tsc
 
-# What depends most on the versions of Python and of the libraries. .ci/run tries it in two more environments.
+# What depends most on the versions of Python and the libraries. The bed `pythons` tries it in two more environments.
 sample: demo
 	set -f; $(PYTEST) -m '' $$(grep -v '^#' tests/sample.txt)
 
 test-long: $(READY)
-	@$(MAKE) -j2 long-servers scripts long-others
+	@$(MAKE) -j2 --keep-going long-servers scripts long-others
 
 # These mostly wait, so there are more of them than cores. The others take the CPU time that they leave.
 long-servers: $(READY)
-	$(LONG) -n 3 --dist loadgroup -m servers
+	$(LONG) -n 4 --dist loadgroup -m 'servers and not testbed'
 
 long-others: $(READY)
 	nice -n 5 $(LONG) $(BY_FILE) -m '(long or hypothesis) and not servers'
+
+# tests/support/beds.py says which tests belong to each bed. `pythons` is `make sample` in other environments.
+BEDS := compose kubernetes pythons qemu remote-docker rust sql ssh
+.PHONY: beds-servers beds-pythons
+
+test-beds: $(READY)
+	@test -z "$(BED)" -o -n "$(filter $(BEDS),$(firstword $(BED)))" -a -z "$(word 2,$(BED))" \
+		|| { echo "BED must be one of: $(BEDS)" >&2; exit 2; }
+	@$(MAKE) -j2 --keep-going $(if $(filter pythons,$(BED)),,beds-servers) $(if $(filter-out pythons,$(BED)),,beds-pythons)
+
+beds-servers: $(READY)
+	$(LONG) -n 3 --dist loadgroup -m "testbed$(if $(BED),(name='$(BED)'))"
+
+beds-pythons:
+	nice -n 5 tests/support/pythons.sh newest
+	PYTHON="$(PYTHON)" nice -n 5 tests/support/pythons.sh lowest
 
 # It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/explanation/what-was-tried.md.
 test-real: $(READY)
@@ -98,11 +115,12 @@ docs: $(READY)
 	$(BIN)/python -m tests.project.reference_tables
 
 # The site only reads the source, so its tools have an environment without quorumquake.
-SITE_VENV := build/site-venv
+SITE_VENV := $(HOME)/.cache/quorumquake/site-$(firstword $(shell cksum <requirements/site.txt))
 
-$(SITE_VENV)/.ready: requirements/site.txt
+$(SITE_VENV)/.ready:
 	"$(PYTHON)" -m venv --clear $(SITE_VENV)
-	$(SITE_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-compile --requirement $<
+	$(SITE_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-compile \
+		--requirement requirements/site.txt
 	@touch $@
 
 site: $(SITE_VENV)/.ready

@@ -18,6 +18,7 @@ from quorumquake.harness.system.signals import STOPPING
 from quorumquake.reports.plots import NO_FIGURES
 
 pytest_plugins = [
+    "tests.support.beds",
     "tests.support.needs",
     "tests.support.properties",
     "tests.support.standin.fixtures",
@@ -30,23 +31,14 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 gc.set_threshold(10_000)  # new objects between two collections; most of them are freed without one
 
 
-SERVERS = {
-    "bed",
-    "docker_engine",
-    "standin_binaries",
-    "fake_cluster",
-    "shared_lab",
-    "sql_server",
-    "postgresql",
-    "mariadb",
-}
+SERVERS = {"docker_engine", "standin_binaries", "fake_cluster", "shared_lab"}
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
     """Mark the tests with real servers. They mostly wait, so ``make test-long`` runs several beside the others."""
     for item in items:
-        if SERVERS.intersection(item.fixturenames):
+        if SERVERS.intersection(item.fixturenames) or item.get_closest_marker("testbed"):
             item.add_marker(pytest.mark.servers)
         if item.get_closest_marker("servers"):
             item.add_marker(pytest.mark.long)

@@ -7,6 +7,7 @@ PostgreSQL and MariaDB unless the test is marked ``tikv_only``.
 import pytest
 
 from tests.contract.worlds import ClientWorld, SimWorld, SqlWorld, StandInWorld
+from tests.support.beds import SQL
 from tests.support.sql.servers import SERVERS
 
 CLIENTS = ("tikv-client", "client-go")
@@ -23,7 +24,7 @@ def pytest_generate_tests(metafunc):
         worlds += [pytest.param(("standin", "tikv-client"), marks=[*long, pytest.mark.tikv_client])]
         worlds += [pytest.param(("standin", "client-go"), marks=long)]
         if not metafunc.definition.get_closest_marker("tikv_only"):
-            worlds += [pytest.param(("sql", kind), marks=pytest.mark.servers) for kind in SERVERS]
+            worlds += [pytest.param(("sql", kind), marks=SQL) for kind in SERVERS]
         if metafunc.config.getoption("--contract-cluster"):
             worlds += [("real", client) for client in CLIENTS]
         metafunc.parametrize(fixture, worlds, indirect=True, ids=_name)

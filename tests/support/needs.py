@@ -15,6 +15,7 @@ from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_rust.build import find_cargo
 from quorumquake.harness.core.errors import EnvironmentFailure
+from tests.support.beds import require_bed
 
 SKIP_NOTHING = "QUORUMQUAKE_SKIP_NOTHING"  # .ci/run sets it, after it has installed everything
 # As client-go and the stand-in are built, so that Go compiles each package once.
@@ -53,6 +54,7 @@ def need_go() -> str:
 
 def need_rust() -> str:
     """Return the path of a cargo that can build the driver of client-rust."""
+    require_bed("rust")
     try:
         return find_cargo()
     except EnvironmentFailure as failure:

@@ -14,6 +14,7 @@ from quorumquake.cluster.linux.clock.ptrace_stop import StoppedProcess
 from quorumquake.cluster.linux.clock.vdso import TRUE
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
+from tests.support.beds import RUST
 from tests.support.clockprobe import measure
 from tests.support.clockprobe.programs import Program, built
 
@@ -154,7 +155,9 @@ def measured(program, case):
 
 
 @pytest.mark.servers
-@pytest.mark.parametrize("language", measure.LANGUAGES)
+@pytest.mark.parametrize(
+    "language", [pytest.param(each, marks=[RUST] * (each == "Rust")) for each in measure.LANGUAGES]
+)
 def test_waits_last_as_long_as_the_readme_says(programs, language):
     program = programs(measure.LANGUAGES[language])
     for case in measure.CASES:

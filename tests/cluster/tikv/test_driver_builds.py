@@ -14,6 +14,7 @@ from quorumquake.cluster.tikv.clients.client_go import build as go_build
 from quorumquake.cluster.tikv.clients.client_rust import build
 from quorumquake.harness.cli import doctor
 from quorumquake.harness.core.errors import EnvironmentFailure
+from tests.support.beds import RUST
 from tests.support.needs import need_go, need_rust
 
 FAKE_CARGO = """#!/bin/sh
@@ -116,7 +117,7 @@ def tiny_go(folder: Path, monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("tiny", [tiny_rust, tiny_go])
+@pytest.mark.parametrize("tiny", [pytest.param(tiny_rust, marks=RUST), tiny_go])
 def test_the_real_compiler_follows_a_checkout_and_writes_nothing_there(tmp_path, monkeypatch, tiny):
     builder, fork, source = tiny(tmp_path, monkeypatch)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))

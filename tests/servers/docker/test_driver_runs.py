@@ -1,16 +1,15 @@
 """A run with client-rust, through the relay."""
 
-import pytest
-
 from quorumquake.cluster.tikv.clients.client_rust.build import build_program
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import BY_HARNESS, OK, READBACK, REQUEST_FAULTS
 from quorumquake.harness.history.history import History
+from tests.support.beds import RUST
 from tests.support.docker.shell import SMALLEST
 from tests.support.needs import need_rust
 
-pytestmark = pytest.mark.long
+pytestmark = RUST
 
 
 def test_the_driver_carries_out_the_workload_under_faults_of_the_relay(shell):

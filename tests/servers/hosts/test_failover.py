@@ -3,11 +3,12 @@
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode
+from tests.support.beds import SQL
 from tests.support.forked import quorumquake
 from tests.support.hosts.bed import wait_for
 from tests.support.sql.servers import Postgresql, Standby, find_program, query
 
-pytestmark = pytest.mark.servers
+pytestmark = SQL
 
 # The standby hears nothing for two seconds, the primary crashes, and the standby takes over.
 FAILOVER = """

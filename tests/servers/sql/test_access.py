@@ -15,6 +15,7 @@ from quorumquake.cluster.sql.cluster import identify
 from quorumquake.harness.config.database_url import password_of, take_password
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from tests.cluster.sim.clients import read_now
+from tests.support.beds import SQL
 from tests.support.sql.fixtures import on_database, running
 from tests.support.sql.servers import SERVERS, free_port, query
 
@@ -103,7 +104,7 @@ def test_the_password_comes_from_where_the_usual_client_has_it(sql_server, sourc
     ("kind", "verify"),
     [("postgresql", "sslmode=verify-full&sslrootcert"), ("mariadb", "ssl-mode=VERIFY_IDENTITY&ssl-ca")],
 )
-@pytest.mark.servers
+@SQL
 def test_the_name_in_the_certificate_is_verified_also_through_the_proxy(kind, verify):
     with running(SERVERS[kind](tls=True)) as server:
         url = f"{server.url}?{verify}={server.certificate}"
@@ -131,7 +132,7 @@ def test_a_unix_socket_works(postgresql, mariadb):
         ("mariadb", "(k varbinary(767) PRIMARY KEY, v longblob) ENGINE = MyISAM"),
     ],
 )
-@pytest.mark.servers
+@SQL
 def test_another_table_of_that_name_is_refused_and_left_alone(kind, table, request, command_line):
     url = request.getfixturevalue(kind).new_database()
     query(url, f"CREATE TABLE quorumquake_kv {table}", "INSERT INTO quorumquake_kv (k, v) VALUES ('a', 'b')")

@@ -18,6 +18,7 @@ from quorumquake.harness.run import clusters
 from quorumquake.harness.run.plan import make_spec, plan_run
 from tests.cluster.sim.clients import write
 from tests.servers.sql.test_runs import search
+from tests.support.beds import SQL
 from tests.support.sql.commit_race import met_commit_race
 from tests.support.sql.fixtures import on_database, running
 from tests.support.sql.servers import Mariadb, Pgbouncer, Postgresql, Standby, free_port, query
@@ -43,7 +44,7 @@ def test_the_real_product_is_named(version, server, assumed):
     assert claims.level_claim(server, "repeatable-read").assumed is assumed
 
 
-@pytest.mark.servers
+@SQL
 def test_a_real_galera_is_no_single_mariadb():
     galera = [
         "on=ON",
@@ -98,7 +99,7 @@ def lagging(postgresql):
         yield standby
 
 
-@pytest.mark.servers
+@SQL
 @pytest.mark.parametrize(("workload", "level"), [("append", "serializable"), ("rw-register", "read-committed")])
 def test_a_lagging_standby_raises_no_false_alarm(postgresql, lagging, judged, workload, level):
     options = {"cluster": postgresql.url, "reader": lagging.url, "isolation": level, "rate": 100, "seed": 1}
@@ -112,7 +113,7 @@ def test_a_lagging_standby_raises_no_false_alarm(postgresql, lagging, judged, wo
     assert sources == {("read", f"127.0.0.1:{lagging.port}", "follower")}
 
 
-@pytest.mark.servers
+@SQL
 def test_the_lag_is_real(postgresql, lagging, judged):
     options = {"cluster": postgresql.url, "reader": lagging.url, "time_limit": 3, "rate": 100}
     assert judged(workload="append", model="strict-serializable", **options)[0].valid is False
@@ -128,7 +129,7 @@ def test_another_database_is_no_reader(postgresql, command_line, monkeypatch):
         plan_run(make_spec("bank", cluster=postgresql.url, reader=other))
 
 
-@pytest.mark.servers
+@SQL
 def test_a_standby_is_never_taken_for_the_primary(lagging, command_line):
     code, _, err = command_line("run", "append", "--cluster", lagging.url)
     assert (code, "it is a standby" in err) == (4, True)
@@ -148,7 +149,7 @@ def frozen(server):
             os.kill(each, signal.SIGCONT)
 
 
-@pytest.mark.servers
+@SQL
 def test_clients_follow_a_failover_although_the_old_primary_is_only_frozen():
     async def work(database):
         store = database.store("a")

@@ -21,6 +21,7 @@ from quorumquake.reports.wording import headline
 from quorumquake.workloads.parts.registry import WORKLOADS
 from quorumquake.workloads.set import Set
 from tests.conftest import checkers_pass
+from tests.support.beds import SQL
 from tests.support.sql.commit_race import with_one_retry
 from tests.support.sql.fixtures import running
 from tests.support.sql.servers import SERVERS, Mariadb, query
@@ -182,7 +183,7 @@ def run_with_a_crash(server, folder, workload="set", *options):
 
 
 @pytest.mark.long
-@pytest.mark.servers
+@SQL
 @pytest.mark.parametrize("kind", SERVERS)
 def test_a_run_goes_on_after_the_server_has_crashed(kind, tmp_path):
     with running(SERVERS[kind]()) as server:
@@ -193,7 +194,7 @@ def test_a_run_goes_on_after_the_server_has_crashed(kind, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.servers
+@SQL
 def test_commits_that_a_crash_loses_are_found(tmp_path):
     with running(Mariadb("--innodb-flush-log-at-trx-commit=0", "--innodb-flush-log-at-timeout=600")) as server:
         results, _ = run_with_a_crash(server, tmp_path)

@@ -19,6 +19,7 @@ from quorumquake.harness.cli.doctor_cluster import try_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.history import History
 from tests.servers.standin.test_feed_client import find_no_feed, with_store
+from tests.support.beds import RUST
 from tests.support.forked import quorumquake
 from tests.support.needs import need_go, need_rust
 from tests.support.standin.certificates import Authority
@@ -78,7 +79,9 @@ def test_the_bank_runs_through_the_proxy_and_leaves_no_key(secure, access, tmp_p
     assert "is not the private key" in quorumquake("replay", str(folder), "--key", access.cert).stderr
 
 
-@pytest.mark.parametrize(("client", "need"), [("client-go", need_go), ("client-rust", need_rust)])
+@pytest.mark.parametrize(
+    ("client", "need"), [("client-go", need_go), pytest.param("client-rust", need_rust, marks=RUST)]
+)
 def test_our_drivers_keep_the_contract(secure, access, client, need):
     need()
     words = ["--cluster", secure.url, *access.words(), "--without", "raw-get,raw-put"]  # the stand-in has no raw keys

@@ -24,7 +24,6 @@ from quorumquake.cluster.api.errors import (
     Undetermined,
 )
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
-from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStore
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.pd_api import PdApi
@@ -34,7 +33,6 @@ from tests.servers.standin.test_tikv_client import (
     write_while_pd_restarts,
     write_while_stores_are_killed,
 )
-from tests.support.needs import GO_ENVIRONMENT, need_go
 from tests.support.processes import ends_within, has_ended
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("client-go")]
@@ -45,26 +43,6 @@ COMMITS = ("two-phase", "async", "one-phase")
 def go_process(store: Any) -> Any:
     """The process of client-go that this store uses."""
     return cast("GoStore", store).process()
-
-
-@pytest.mark.parametrize("program", build.PROGRAMS, ids=lambda program: program.name)
-def test_the_tests_of_the_programs_pass(program):
-    for command in (["vet", "./..."], ["test", "-vet=off", "./..."]):
-        done = subprocess.run(
-            [need_go(), *command], cwd=program.sources, env=GO_ENVIRONMENT, capture_output=True, text=True, check=False
-        )
-        assert done.returncode == 0, done.stdout + done.stderr
-
-
-def test_the_program_needs_no_c_compiler_on_macos():
-    """Otherwise no other machine could build the wheels for it."""
-    template = "{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}"
-    environment = {**os.environ, "GOOS": "darwin", "CGO_ENABLED": "1"}
-    command = [need_go(), "list", "-deps", "-f", template, "."]
-    done = subprocess.run(
-        command, cwd=build.CLIENT.sources, env=environment, capture_output=True, text=True, check=True
-    )
-    assert done.stdout == ""
 
 
 def test_modes_that_the_cluster_refuses_fall_back_to_two_phases(standin):

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.campaigns.driver_contract.raw_calls import RAW_CALLS
+from tests.support.beds import RUST
 from tests.support.forked import quorumquake
 from tests.support.needs import need_go, need_rust
 from tests.support.standin.processes import StandIn
@@ -50,6 +51,7 @@ def test_client_go_keeps_the_contract(cluster):
     assert passed_tests(cluster, "--client", "client-go") >= {"pessimistic", "async", "one-phase", "follower", "stale"}
 
 
+@RUST
 def test_client_rust_keeps_the_contract(cluster):
     need_rust()
     assert passed_tests(cluster, "--client", "client-rust") >= {"pessimistic", "async", "one-phase", "scan-reverse"}

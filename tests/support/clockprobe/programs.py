@@ -5,6 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from tests.support.beds import require_bed
 from tests.support.needs import missing, need_go
 
 HERE = Path(__file__).parent
@@ -27,6 +28,8 @@ def built(language, folder):
     """The path of the program in that language; skips where there is no compiler."""
     if language == "go":
         need_go()
+    if language == "rust":
+        require_bed("rust")
     if not can_build(language):
         missing(f"{BUILD[language][0]}: install it (Debian: apt install {INSTALL[language]})")
     program = folder / f"clockprobe-{language}"

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from quorumquake.cluster.sql.connection import SqlError
 from quorumquake.cluster.sql.store import connect
+from tests.support.beds import require_bed
 
 START_S = 120
 
@@ -55,6 +56,7 @@ class Server:
         self.port = free_port()
 
     def __enter__(self):
+        require_bed("sql")
         with contextlib.ExitStack() as stack:
             self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="qq-sql-")))
             self.data, self.certificate, self.key = (self.folder / name for name in ("data", "cert.pem", "key.pem"))

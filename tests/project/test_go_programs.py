@@ -1,0 +1,41 @@
+"""Runs Go's own checks on our Go programs."""
+
+import subprocess
+
+import pytest
+
+from quorumquake.cluster.tikv.clients.client_go import build
+from tests.support.needs import GO_ENVIRONMENT, need_go, need_program
+
+pytestmark = pytest.mark.long
+each_program = pytest.mark.parametrize("program", build.PROGRAMS, ids=lambda program: program.name)
+
+
+def go(program, *words, **variables):
+    done = subprocess.run(
+        [need_go(), *words],
+        cwd=program.sources,
+        env=GO_ENVIRONMENT | variables,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+@each_program
+def test_go_vet_has_no_complaint(program):
+    assert go(program, "vet", "./...") == ""
+
+
+@each_program
+def test_the_tests_of_the_programs_pass_without_a_data_race(program):
+    need_program("cc", "build-essential")  # the race detector needs cgo
+    assert "ok " in go(program, "test", "-race", "-count=1", "-vet=off", "./...", CGO_ENABLED="1")
+
+
+def test_the_program_needs_no_c_compiler_on_macos():
+    """Otherwise no other machine could build the wheels for it."""
+    template = "{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}"
+    assert go(build.CLIENT, "list", "-deps", "-f", template, ".", GOOS="darwin", CGO_ENABLED="1") == ""
