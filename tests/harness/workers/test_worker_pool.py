@@ -13,7 +13,6 @@ import threading
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
-from statistics import median
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -124,24 +123,17 @@ def ends(ops: list[Op]) -> list[tuple]:
 def test_an_operation_has_the_times_of_its_call(tmp_path):
     _, ops = run(tmp_path, gen.limit(gen.repeat("nap", 0.02), 20))
     assert {op.type for op in ops} == {INVOKE, OK}
-    began = {op.process: op for op in ops if op.type == INVOKE}
-    offsets = {process: [] for process in began}
-    overheads = []
-    open_: dict[int, int] = {}
+    assert len({op.process for op in ops}) == 3
+    invoked: dict[int, int] = {}
+    earliest, latest = [], []  # the origin of the history on the machine's clock, as each call bounds it
     for op in ops:
         if op.type == INVOKE:
-            open_[op.process] = op.time
-            continue
-        inside = op.value[1] - op.value[0]
-        outside = op.time - open_[op.process]
-        assert inside <= outside
-        overheads.append(outside - inside)
-        offsets[op.process].append(op.value[0] - open_[op.process])
-    assert len(began) == 3
-    # A busy machine may preempt any single call between two readings of the clock.
-    assert median(overheads) < 20 * MILLISECOND
-    usual = [median(each) for each in offsets.values()]
-    assert max(usual) - min(usual) < 20 * MILLISECOND  # one clock for all
+            invoked[op.process] = op.time
+        else:
+            began, ended = op.value
+            earliest.append(ended - op.time)
+            latest.append(began - invoked[op.process])
+    assert max(earliest) <= min(latest)  # with one origin for all processes, each operation spans its call
 
 
 def test_errors_have_the_same_outcomes_as_in_the_harness(tmp_path):

@@ -13,6 +13,8 @@ from collections import Counter
 import pytest
 
 from quorumquake.cluster.api.errors import Aborted, LockTimeout, StoreError, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.tikv.access import PLAIN
+from quorumquake.cluster.tikv.clients.client_go.mvcc import RecordsQuery, WantedKey, read_records
 from quorumquake.cluster.tikv.clients.tikv_client import TikvStore
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.op import find_lock
@@ -29,13 +31,17 @@ async def write(store: TikvStore, mode, **pairs: bytes) -> int:
     return commit_ts
 
 
+async def is_locked(pd_address: str, key: bytes) -> bool:
+    (found,) = (await read_records([pd_address], PLAIN, RecordsQuery([WantedKey(key)]))).keys
+    return any(replica.lock for replica in found.replicas)
+
+
 def test_close_rolls_back_open_and_cancelled_transactions(standin, capfd):
     async def work(cluster):
-        other = cluster.store("b")
-        await write(other, "optimistic", connected=b"1")  # connecting is not part of the time measured below
         store = cluster.store("a")
         txn = await store.begin("pessimistic")
         await txn.get_for_update(b"open")
+        assert await is_locked(standin.pd_address, b"open")
         del txn
         blocked = await store.begin("pessimistic")
         waiting = asyncio.create_task(blocked.get_for_update(b"open"))
@@ -50,11 +56,11 @@ def test_close_rolls_back_open_and_cancelled_transactions(standin, capfd):
         beginning.cancel()
         await asyncio.gather(beginning, return_exceptions=True)
         await store.close()
-        started = time.monotonic()
-        await write(other, "optimistic", open=b"1")
-        return time.monotonic() - started
+        async with asyncio.timeout(60):  # no other transaction meets the lock, so only a rollback removes it
+            while await is_locked(standin.pd_address, b"open"):  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
 
-    assert standin.in_client(work) < 1.0  # a remaining lock would delay the write by 1.5 s
+    standin.in_client(work)
     assert "panicked" not in capfd.readouterr().err
 
 
@@ -167,17 +173,14 @@ def test_calls_time_out_with_a_definite_error_while_pd_is_frozen(standin):
         store = cluster.store("a")
         await store.current_timestamp()
         standin.pd.signal(signal.SIGSTOP)
-        started = time.monotonic()
         try:
-            with pytest.raises(UnavailableBeforeCommit):
+            with pytest.raises(UnavailableBeforeCommit, match="no response within 8 s"):
                 await store.begin("optimistic")
         finally:
             standin.pd.signal(signal.SIGCONT)
-        took = time.monotonic() - started
         await store.close()
-        return took
 
-    assert standin.in_client(work) < 12
+    standin.in_client(work)
 
 
 def test_a_commit_while_pd_is_frozen_is_undetermined(standin):
