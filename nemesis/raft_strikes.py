@@ -160,6 +160,7 @@ class TriggeredPartition(Triggered):
     needs = (RELAY_RAFT, "partition")
     first_percent = 35
     lasts_ms = (1_000, 5_000)
+    needs_length = True
 
     def effects(self, store: str, topology: Topology) -> list[Effect]:
         """Return the effect that cuts the links between the store and the other stores."""
@@ -225,6 +226,7 @@ class TriggeredPause(Triggered):
     needs = (RELAY_RAFT, "pause")
     first_percent = 80
     lasts_ms = (1_000, 5_000)
+    needs_length = True
 
     def effects(self, store: str, topology: Topology) -> list[Effect]:  # noqa: ARG002
         """Return the effect that freezes the store."""
@@ -238,6 +240,7 @@ class TriggeredSlowDisk(Triggered):
     needs = (RELAY_RAFT, "slow_disk")
     first_percent = 25
     lasts_ms = (3_000,)
+    needs_length = True
     IOPS: Final = 40  # each step of a change takes long, and the store still serves
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:

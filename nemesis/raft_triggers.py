@@ -62,6 +62,7 @@ class Triggered(RaftFault, InstantFault):
         holds_ms: the times from the trigger to the strike, of which the schedule draws one.
         lasts_ms: the times from the release of the messages until the strike is undone, likewise. They suit the
             tick of ``--deep``.
+        needs_length: whether the strike does nothing unless it lasts for a while.
         watch_s: how long it waits for the triggering message.
     """
 
@@ -84,6 +85,7 @@ class Triggered(RaftFault, InstantFault):
     every_ns: ClassVar = 60 * SECOND  # four kinds take a store away, so one of them strikes every 15 s
     holds_ms: ClassVar[tuple[int, ...]] = (0, 50, 500)
     lasts_ms: ClassVar[tuple[int, ...]] = (0,)
+    needs_length: ClassVar[bool] = False
     watch_s: ClassVar = 6.0
 
     def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
@@ -106,6 +108,8 @@ class Triggered(RaftFault, InstantFault):
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's values. The ends of its links may be those of the triggering message."""
+        if self.needs_length:
+            given = {"for_ms": min(topology.scaled(max(self.lasts_ms)), LONGEST_MS), **given}
         return {"key": complete_key(given, topology), **self.with_links(given, topology, ENDS)}
 
     def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002

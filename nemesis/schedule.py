@@ -22,6 +22,7 @@ from quorumquake.harness.core.replaced import Replaced, replaces
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.fault import Fault, LastingFault
+from quorumquake.nemesis.raft_strikes import TriggeredHold
 from quorumquake.nemesis.registry import CHURN, FAILPOINTS, FAULTS, NEMESES, RAFT, names_of
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, ElectionTimes, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.situation import Topology
@@ -104,8 +105,13 @@ def complete_schedule(faults: Iterable[PlannedFault], topology: Topology, limit_
         try:
             completed.append(msgspec.structs.replace(fault, plan=_complete(fault, topology, limit_ns)))
         except UsageError as error:
-            raise UsageError(f"fault {fault.id} ({fault.kind} at {_seconds(fault.start)}): {error}") from None
+            raise UsageError(f"{fault_title(fault)}: {error}") from None
     return Schedule(tuple(completed), limit_ns)
+
+
+def fault_title(fault: PlannedFault) -> str:
+    """Return the words by which a message names a fault of a scenario."""
+    return f"fault {fault.id} ({fault.kind} at {_seconds(fault.start)})"
 
 
 def _complete(fault: PlannedFault, topology: Topology, limit_ns: int) -> FaultParams:
@@ -115,15 +121,23 @@ def _complete(fault: PlannedFault, topology: Topology, limit_ns: int) -> FaultPa
         raise UsageError(f"it ends at {_seconds(fault.stop)}, but the time limit is {_seconds(limit_ns)}")
     kind = FAULTS[fault.kind]
     if isinstance(kind, LastingFault) != (fault.duration > 0):
-        raise UsageError("it needs a duration" if fault.duration <= 0 else "it is over at once, so it has no duration")
+        raise UsageError("it needs a duration" if fault.duration <= 0 else _why_no_duration(kind, fault.duration))
     if reason := kind.why_impossible(topology):
         raise UsageError(reason)
     plan = kind.complete(fault.plan, topology)
     known = {*plan, *(each.name for each in kind.parameters), *(("on", "nodes", "key") if "on" in plan else ())}
     for name in fault.plan:
         if name not in known:
-            raise unknown_name("parameter", name, known)
+            raise unknown_name("parameter", name, {*known, "for"} if fault.duration else known)
     return plan
+
+
+def _why_no_duration(kind: Fault, duration_ns: int) -> str:
+    """Return why an instant fault takes no ``for``, and name the parameter that has its length, if there is one."""
+    if not any(each.name == "for_ms" for each in kind.parameters):
+        return "it is over at once, so it has no duration"
+    name = "hold_ms" if isinstance(kind, TriggeredHold) else "for_ms"
+    return f"it takes its length from {name}: write `{name} = {duration_ns // MILLISECOND}` instead of `for`"
 
 
 def _describe(fault: PlannedFault) -> str:
@@ -191,7 +205,7 @@ def draw_schedule(
     for kind in kinds:
         if reason := FAULTS[kind].why_impossible(topology):
             raise UsageError(f"the fault {kind} is not possible here: {reason}")
-    fixed = {kind: _fixed_times(FAULTS[kind], topology, limit_ns) for kind in kinds}
+    fixed = {kind: fixed_times_of(FAULTS[kind], topology, limit_ns) for kind in kinds}
     drawn = [kind for kind in kinds if not fixed[kind]]
     builder = ScheduleBuilder(drawn, topology, streams, limit_ns, elections)
     for kind in FAULTS:  # this order numbers the faults that start at the same time
@@ -215,7 +229,7 @@ def draw_schedule(
         slot += 1
 
 
-def _fixed_times(fault: Fault, topology: Topology, limit_ns: int) -> Sequence[tuple[int, int]]:
+def fixed_times_of(fault: Fault, topology: Topology, limit_ns: int) -> Sequence[tuple[int, int]]:
     """Return the starts and durations of a kind that is not drawn at random, scaled to Raft's tick if it follows it."""
     if not fault.follows_tick:
         return fault.fixed_times(limit_ns)

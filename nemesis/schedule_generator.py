@@ -131,8 +131,7 @@ class ScheduleGenerator:
         return start + min(fault.duration, SHORTEST_NS) + self._steps_ns(fault) <= self._limit - MARGIN_NS
 
     def _steps_ns(self, fault: PlannedFault) -> float:
-        """The time to reserve for injecting and undoing a fault; in a short run less, so that every kind occurs."""
-        return min(FAULTS[fault.kind].real_ms * MILLISECOND, self._limit / 2 - SHORTEST_NS) if self._real else 0
+        return reserved_ns(fault.kind, self._limit) if self._real else 0
 
     def _must_wait(self, op: Op, now: int) -> bool:
         if op.f in self._open:  # the history could not tell which completion belongs to which
@@ -237,6 +236,11 @@ class ScheduleGenerator:
         if fault.kind not in self._verified:
             return attempts < MAX_ATTEMPTS_UNVERIFIED
         return attempts < MAX_ATTEMPTS and (not fault.duration or when < fault.stop)
+
+
+def reserved_ns(kind: str, limit_ns: float) -> float:
+    """Return the time that a real run reserves to inject and undo a fault; less in a short run, so that all occur."""
+    return min(FAULTS[kind].real_ms * MILLISECOND, limit_ns / 2 - SHORTEST_NS)
 
 
 def _is_stop(op: Op) -> bool:

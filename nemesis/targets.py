@@ -123,7 +123,9 @@ def complete_targets(given: Mapping[str, Any], topology: Topology) -> FaultParam
     if reason := why_no_target(on, topology):
         raise UsageError(f"on = {on!r} is not possible: {reason}")
     usual = _usual_nodes(topology, on)
-    nodes = [node for node in given.get("nodes", ()) if node in topology.servers] or usual
+    if not isinstance(named := given.get("nodes", ()), Collection):
+        raise UsageError(f'nodes must be a list of nodes, such as ["{usual[0]}"]')
+    nodes = [node for node in named if node in topology.servers] or usual
     if len(usual) == 1 < len(nodes):
         raise UsageError(f"nodes must be a single node if on is {on}: it is the target if no node has this role")
     plan: FaultParams = {"on": on, "nodes": nodes}

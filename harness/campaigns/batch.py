@@ -168,6 +168,8 @@ def run_many(
         UsageError: the options do not fit together.
     """
     plan = plan_run(spec)  # a mistake in the options is reported once, not by every run
+    for note in plan.notes:
+        say(note)
     announce_notes([plan.cluster], [spec])
     if seeded:
         specs = {f"{spec.workload}, seed {each.seed}": each for each in seeded}

@@ -150,10 +150,18 @@ def _scenario_or_workload(
     if workload is not None and scenario is not None:
         raise UsageError(f"omit the workload {workload}: the scenario has one")
     if scenario is not None:
-        return read_scenario(scenario, {**{name: file[name] for name in OUT if name in file}, **typed})
+        return _read_aloud(scenario, {**{name: file[name] for name in OUT if name in file}, **typed})
     if workload is not None:
         return Scenario(spec_of(workload, typed, file, may_choose_rate=True))
     raise UsageError("name a WORKLOAD, or a file with --scenario; `quorumquake list workloads` lists them")
+
+
+def _read_aloud(path: Path, typed: Mapping[str, Any]) -> Scenario:
+    """Read a scenario, and print its notes."""
+    scenario = read_scenario(path, typed)
+    for note in scenario.notes:
+        say(note)
+    return scenario
 
 
 def _announce_skipped_faults(plan: Plan) -> None:
@@ -165,6 +173,8 @@ def _announce_skipped_faults(plan: Plan) -> None:
 
 
 def _announce_settings(plan: Plan) -> None:
+    for note in plan.notes:
+        say(note)
     announce_notes([plan.cluster], [plan.spec])
     if settings := settings_of(plan.spec):
         say(f"settings of TiKV: {', '.join(settings)}")
@@ -323,7 +333,7 @@ def known(target: str) -> ExitCode:
 
 def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> ExitCode:
     """Shrink a run with an anomaly, then carry out and report what is left of it."""
-    spec = read_scenario(target, typed).spec if target.suffix == ".toml" else read_spec(RunFolder.open(target))
+    spec = _read_aloud(target, typed).spec if target.suffix == ".toml" else read_spec(RunFolder.open(target))
     if not spec.simulated:
         if target.suffix == ".toml":
             raise UsageError(f"{target} is for a real cluster: run it until it fails, and shrink the run's folder")
@@ -336,6 +346,8 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
         )
     # The anomaly to look for may be a known one.
     spec = dataclasses.replace(spec, known="", accepted=(), trace_url=typed.get("trace-url", spec.trace_url))
+    for note in plan_run(spec).notes:
+        say(note)
     found = shrink_run(spec, say=say)
     plan = plan_run(dataclasses.replace(found.spec, out=typed.get("out", found.spec.out)))
     finished = _run_and_print(plan, typed.get("format"))

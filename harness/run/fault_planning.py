@@ -32,6 +32,7 @@ from quorumquake.nemesis.registry import (
     select,
     why_unavailable,
 )
+from quorumquake.nemesis.scenario_notes import scenario_notes
 from quorumquake.nemesis.schedule import (
     ELECTION_NS,
     QUICK_ELECTION_NS,
@@ -146,6 +147,14 @@ def make_schedule(
         if fault.kind in selection.skipped:
             raise EnvironmentFailure(f"the fault {fault.kind} is not available here: {selection.skipped[fault.kind]}")
     return complete_schedule(options.faults, topology, options.time_limit_ns)
+
+
+def notes_on_faults(options: RunOptions, schedule: Schedule, topology: Topology) -> tuple[str, ...]:
+    """Return a sentence for each value of a scenario's faults that the run limits, replaces or ignores."""
+    if options.faults is None:
+        return ()
+    is_shrunk = options.operations is not None
+    return tuple(scenario_notes(options.faults, schedule, topology, real=not options.simulated, is_shrunk=is_shrunk))
 
 
 def limit_to_hosts(options: RunOptions, schedule: Schedule, hosts: UserHosts, keys: Keyspace) -> Schedule:

@@ -48,7 +48,14 @@ from quorumquake.harness.run.clusters import (
     missing_capability,
     offer_of,
 )
-from quorumquake.harness.run.fault_planning import choose_faults, fit_faults, limit_to_hosts, make_schedule, topology_of
+from quorumquake.harness.run.fault_planning import (
+    choose_faults,
+    fit_faults,
+    limit_to_hosts,
+    make_schedule,
+    notes_on_faults,
+    topology_of,
+)
 from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.registry import ALL, Selection
 from quorumquake.nemesis.schedule import (
@@ -67,7 +74,8 @@ class Plan(msgspec.Struct):
 
     The ids of its traces follow from ``trace_seed``, which is empty if it sends none. ``driver`` is None for
     tikv-client and the pinned client-go. ``why_keep_no_data`` gets the results of an invalid run; if it returns a
-    reason, the run does not keep the data of its servers.
+    reason, the run does not keep the data of its servers. ``notes`` names each value of a scenario's faults that
+    the run does not use as it is written.
     """
 
     spec: RunSpec
@@ -79,6 +87,7 @@ class Plan(msgspec.Struct):
     trace_seed: str = ""
     driver: Driver | None = None
     why_keep_no_data: Callable[[Results], str] | None = None
+    notes: tuple[str, ...] = ()
 
 
 def plan_run(spec: RunSpec) -> Plan:
@@ -113,6 +122,7 @@ def plan_run(spec: RunSpec) -> Plan:
     faults, selection = fit_faults(spec, _chosen_faults(spec), cluster, features.settings)
     topology = topology_of(spec, cluster, workload, selection)
     schedule = make_schedule(spec, faults, selection, topology, features.settings)
+    notes = notes_on_faults(spec, schedule, topology)
     if hosts := facilities_of(cluster).hosts:
         schedule = limit_to_hosts(spec, schedule, hosts, Keyspace(workload.name, run_id))
     for feature in features.each:
@@ -121,7 +131,8 @@ def plan_run(spec: RunSpec) -> Plan:
     is_drawn = spec.faults is None and spec.operations is None  # the author of a scenario decides what it shows
     needs_overlap = is_drawn and spec.concurrency > 1 and traits.has_transactions
     stored = dataclasses.replace(spec, needs_overlap=needs_overlap, **faults.spec_fields())
-    return Plan(stored, run_id, cluster, workload, selection, schedule, _start_traces(workload, spec, run_id), driver)
+    trace_seed = _start_traces(workload, spec, run_id)
+    return Plan(stored, run_id, cluster, workload, selection, schedule, trace_seed, driver, notes=notes)
 
 
 def _chosen_faults(spec: RunSpec) -> FaultChoice:

@@ -72,10 +72,14 @@ class Recorded(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Scenario(msgspec.Struct, frozen=True):
-    """A run that a file describes; ``plan_run(scenario.spec)`` plans it."""
+    """A run that a file describes; ``plan_run(scenario.spec)`` plans it.
+
+    ``notes`` names the options of the file that the spec lacks. ``Plan.notes`` is about the faults.
+    """
 
     spec: RunSpec
     recorded: Recorded | None = None
+    notes: tuple[str, ...] = ()
 
 
 def scenario_of(spec: RunSpec, schedule: Schedule, results: Results | None = None) -> Scenario:
@@ -168,7 +172,9 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     where = f"{path}: "
     given = {name: value for name, value in content.items() if name not in _KEYS}
     given |= _files_beside(path, given)
-    options = _for_cluster(read_options(given, _OPTIONS, where, "key"), typed)
+    written = read_options(given, _OPTIONS, where, "key")
+    options = _for_cluster(written, typed)
+    notes = _unused_options(written, options, where)
     recorded = _recorded(content, where)
     kinds = [fault.get("kind") for fault in _tables(content, "faults", where)]
     options["nemesis"] = names_of(kind for kind in kinds if isinstance(kind, str))
@@ -181,6 +187,7 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
             operations=None if operations is None else _read_operations(operations, spec, where),
         ),
         recorded,
+        notes,
     )
 
 
@@ -228,6 +235,21 @@ def _for_cluster(options: dict[str, Any], typed: Mapping[str, Any]) -> dict[str,
     return adapted
 
 
+def _unused_options(written: Mapping[str, Any], used: Mapping[str, Any], where: str) -> tuple[str, ...]:
+    """Return a note on the options of a file that have no effect on the run's cluster; none if all have one."""
+    stores = used.get("nodes", used.get("kv"))
+
+    def is_lost(name: str, value: Any) -> bool:
+        option = _OPTIONS[name]
+        if name in ("nodes", "kv") and stores is not None:
+            return value != stores
+        usual = option.off if option.default is None else option.read(option.default)
+        return name not in used and value != usual
+
+    lost = [name for name, value in written.items() if is_lost(name, value)]
+    return (f"{where}the run ignores what does not apply to its cluster: {', '.join(lost)}",) if lost else ()
+
+
 def _tables(content: Mapping[str, Any], name: str, where: str) -> Sequence[Mapping[str, Any]]:
     tables = content.get(name)
     if tables is None:
@@ -244,7 +266,7 @@ def _read_faults(tables: Sequence[Mapping[str, Any]], limit: int, where: str) ->
         plan = dict(table)
         kind = _take(plan, "kind", place)
         start = MOMENT.read(_take(plan, "at", place), f"{place}at")
-        if kind not in FAULTS:
+        if not isinstance(kind, str) or kind not in FAULTS:
             raise UsageError(f"{place}{unknown_name('kind', str(kind), FAULTS)}")
         # Without a duration, a lasting fault ends with the main phase.
         usual = limit - start if isinstance(FAULTS[kind], LastingFault) else 0

@@ -1,0 +1,126 @@
+"""Finds the values of a scenario's faults that a run limits, replaces or ignores, and words a note for each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from quorumquake.harness.core.planned import PlannedFault
+from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.nemesis.admin_faults import Split
+from quorumquake.nemesis.clock_faults import PD_AHEAD_MS
+from quorumquake.nemesis.failpoint_faults import POSTPONING, SLEEP_MS
+from quorumquake.nemesis.membership_faults import RollingRestart
+from quorumquake.nemesis.network_faults import Degrade
+from quorumquake.nemesis.raft_strikes import TriggeredHold
+from quorumquake.nemesis.raft_triggers import Triggered
+from quorumquake.nemesis.registry import FAULTS
+from quorumquake.nemesis.schedule import Schedule, fault_title, fixed_times_of
+from quorumquake.nemesis.schedule_builder import SHORTEST_NS
+from quorumquake.nemesis.schedule_generator import reserved_ns
+from quorumquake.nemesis.situation import Topology
+from quorumquake.nemesis.targets import AT_REGION, FaultParams
+
+_NETWORK: Final = tuple(each.name for each in Degrade.parameters)
+
+
+def scenario_notes(
+    written: Iterable[PlannedFault], schedule: Schedule, topology: Topology, *, real: bool, is_shrunk: bool = False
+) -> list[str]:
+    """Return a sentence for each value that the run does not use as it is written.
+
+    Args:
+        written: the faults as the scenario has them.
+        schedule: what ``complete_schedule`` has made of them.
+        topology: the nodes and keys of the run.
+        real: whether the cluster is real.
+        is_shrunk: whether ``shrink`` may have rounded the times, which then look as if a person had chosen them.
+    """
+    notes = []
+    for given, fault in zip(Schedule.of(written, schedule.limit_ns).faults, schedule.faults, strict=True):
+        found = [*_on_targets(given.plan, fault, topology), *_on_parameters(given.plan, fault, topology)]
+        # A drawn schedule meets these limits too, and its scenario must repeat without notes.
+        if not is_shrunk and not _has_drawn_time(fault, topology, schedule.limit_ns):
+            found += [*_on_times(given.plan, fault, schedule.limit_ns, real=real), *_on_idle(fault.plan, topology)]
+        notes += [f"{fault_title(fault)}: {note}" for note in found]
+    return notes
+
+
+def _has_drawn_time(fault: PlannedFault, topology: Topology, limit_ns: float) -> bool:
+    """Whether the fault starts when a drawn one does: at a random nanosecond, or at a fixed time of its kind."""
+    if fault.start % MILLISECOND:
+        return True
+    times = fixed_times_of(FAULTS[fault.kind], topology, int(limit_ns))
+    return any(fault.start in (start, start // 2) for start, _ in times)  # a short run moves the first one forward
+
+
+def _on_targets(given: FaultParams, fault: PlannedFault, topology: Topology) -> Iterator[str]:
+    plan = fault.plan
+    if "on" not in plan:
+        return
+    on, nodes = plan["on"], plan["nodes"]
+    hit = f"the fault takes {listed(nodes)}"
+    if "key" in given and "key" not in plan:
+        yield f"key is ignored, because on is neither {' nor '.join(AT_REGION)}"
+    if "nodes" in given and given["nodes"] != nodes and [given["nodes"]] != nodes:
+        if on in ("one", "some"):
+            yield f"nodes is ignored, because on names the targets; {hit}"
+        else:
+            yield f"nodes must be a list of nodes that the cluster has; {hit}"
+    if on == plan.get("shape") and "nodes" in given and given.get("on", on) not in (on, nodes):
+        yield f"on is ignored, because nodes names the targets; {hit}"
+    role = {"pds": topology.pds, "stores": topology.stores}.get(on) or topology.roles.get(on)
+    if role and not set(nodes) <= set(role):
+        yield f"on is ignored, because nodes has servers of another role; {hit}"
+    if fault.kind == RollingRestart.kind and on in ("pd-leader", *AT_REGION):
+        yield f"a rolling restart does not look for a leader; {hit}"
+
+
+def _on_parameters(given: FaultParams, fault: PlannedFault, topology: Topology) -> Iterator[str]:
+    plan = fault.plan
+    kind = FAULTS[fault.kind]
+    for name in (each.name for each in kind.parameters if each.each_node):
+        if len(set(zip(plan["nodes"], plan[name], strict=True))) > len(set(plan["nodes"])):
+            yield f"a node is named twice, and gets only its last value of {name}"
+    offsets = zip(plan.get("nodes", ()), plan.get("offsets_ms", ()), strict=False)
+    if any(ms > PD_AHEAD_MS and (node in topology.pds or plan["on"] == "pd-leader") for node, ms in offsets):
+        yield f"offsets_ms is limited to {PD_AHEAD_MS} on PD, because its timestamps follow the clock and never go back"
+    if isinstance(kind, Triggered) and "for_ms" not in given and kind.needs_length:
+        yield f"for_ms is missing, so the fault lasts {plan['for_ms']} ms"
+    if isinstance(kind, TriggeredHold) and plan["for_ms"]:
+        yield "for_ms holds no message; hold_ms says how long they are held"
+    if isinstance(kind, Degrade) and not any(plan.get(name) for name in _NETWORK):
+        yield f"it changes nothing without one of {', '.join(_NETWORK)}"
+    if plan.get("reorder_ppm") and not plan["delay_ms"]:
+        yield "reorder_ppm is ignored without delay_ms"
+    if plan.get("sleep_ms", SLEEP_MS[1]) != SLEEP_MS[1] and set(plan["points"]) <= set(POSTPONING):
+        yield "sleep_ms is ignored, because these points only postpone work"
+    if isinstance(kind, Split) and "key" in given and plan["key"] in topology.boundaries:
+        yield f"a region begins at key {plan['key']} already, so the fault splits at the next possible key"
+
+
+def _on_times(given: FaultParams, fault: PlannedFault, limit_ns: float, *, real: bool) -> Iterator[str]:
+    plan = fault.plan
+    if not fault.duration:
+        lengths = [name for name in ("stall_ms", "hold_ms", "deaf_ms", "for_ms") if given.get(name)]
+        if fault.start + sum(plan[name] for name in lengths) * MILLISECOND > limit_ns:
+            yield f"the time limit cuts {listed(lengths)} short"
+        return
+    if fault.duration < SHORTEST_NS and fault.start + SHORTEST_NS <= limit_ns:
+        yield f"for is raised to {SHORTEST_NS / SECOND:g} s, the shortest time of a fault"
+    last_ns = limit_ns - reserved_ns(fault.kind, limit_ns)
+    if real and last_ns < fault.stop < limit_ns:
+        yield f"it is undone from {max(last_ns, fault.start) / SECOND:g} s on, to be over within the time limit"
+    if plan.get("period_ms", 0) * MILLISECOND >= max(fault.duration, SHORTEST_NS):
+        yield "period_ms is not shorter than for, so the clocks jump only once"
+    for name in ("reserve_ms", "after_start_ms"):
+        if plan.get(name, 0) * MILLISECOND >= fault.duration:
+            yield f"the fault lasts longer than for, which must include {name} = {plan[name]}"
+
+
+def _on_idle(plan: FaultParams, topology: Topology) -> Iterator[str]:
+    if plan.get("lagging") and plan.get("stall_ms") and plan["when"] != "snapshot":
+        yield "lagging is ignored beside stall_ms"
+    if plan.get("change") == "snapshot" and not topology.has_spare_store:
+        yield "change = snapshot needs a store without a replica, so the fault transfers the leader instead"
