@@ -29,7 +29,7 @@ COMMITS: Final = ("", "async", "one-phase", "pipelined")
 REQUESTS: Final = ("decision", "prewrite", "lock", "read")  # a decision is a commit or a rollback
 REPEATABLE: Final = ("lock", "prewrite", "decision")  # in the order in which a transaction sends them
 
-_MODES: Final = {
+MODES_OF_CALL: Final = {
     **dict.fromkeys(READS, SOURCES),
     **dict.fromkeys((*ENDS, *FAULTS, *ORDERS, *HISTORIES), ("",)),
     **dict.fromkeys(WRITES, ("", UNDONE)),
@@ -80,13 +80,13 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
         return (
             has_keys
             and self.keys == "".join(key for key in KEYS if key in self.keys)
-            and self.mode in _MODES.get(self.call, ())
+            and self.mode in MODES_OF_CALL.get(self.call, ())
             and (0 < self.txn <= MOST_TXNS and in_txn if self.txn else self.call in (*READS, *ORDERS, *HISTORIES))
         )
 
 
 CLOSING: Final = Step(0, "batch-get", KEYS)  # follows each program, when its transactions have ended
-KINDS: Final = frozenset({*_MODES, *SOURCES, *COMMITS, "values", UNDONE} - {""})
+KINDS: Final = frozenset({*MODES_OF_CALL, *SOURCES, *COMMITS, "values", UNDONE} - {""})
 
 
 class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -25,6 +25,7 @@ from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.fuzz.calls import SINCE, left_out
 from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials, shrink_crash
+from quorumquake.harness.campaigns.fuzz.program_file import program_notes, read_program
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.campaigns.fuzz.watched import WatchedCluster, describe_exit
 from quorumquake.harness.check.known_file import read_known
@@ -32,7 +33,6 @@ from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.command_options import FUZZ, FuzzOptions
 from quorumquake.harness.config.given_options import fields_of, run_fields
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
-from quorumquake.harness.config.toml_file import read_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.steps import KINDS, Program, Trace
@@ -47,7 +47,6 @@ from quorumquake.reports.known import draft_entry
 from quorumquake.reports.many_runs import annotate_github, junit
 
 TRACES: Final = "programs.jsonl"
-_MOST_STEPS: Final = 200  # more than are ever drawn
 _OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values"}
 
 
@@ -89,7 +88,9 @@ def run_fuzz(file: Path | None, typed: Mapping[str, Any], accepted: Sequence[Kno
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
     spec = RunSpec(workload="fuzz", **run_fields(given, {}) | {"nemesis": (), "client": CLIENT_GO})
-    program = _read_program(file) if file else None
+    program = read_program(file) if file else None
+    for note in program_notes(program) if program else ():
+        say(f"{file}: {note}")
     of_cluster = {"cluster": RUN["cluster"], **ACCESS, **SERVERS}
     words = [word for name, each in of_cluster.items() if name in given for word in each.words(given[name])]
     words += FUZZ["with"].words(options.vouched or None)
@@ -104,19 +105,6 @@ def write_result(folder: Path, result: FuzzResult) -> None:
     """Write a result into ``folder``, as JSON and as a page."""
     write_whole(folder / "fuzz.json", msgspec.json.encode(result))
     write_whole(folder / REPORT, render_fuzz(result).encode())
-
-
-def _read_program(file: Path) -> Program:
-    try:
-        program = msgspec.json.decode(read_text(file), type=Program)
-    except (msgspec.DecodeError, RecursionError) as error:
-        raise UsageError(f"{file} is not the program.json of a finding: {error}") from None
-    if not 0 < len(program.steps) <= _MOST_STEPS:
-        raise UsageError(f"{file} has {count(len(program.steps), 'step')}; a program has 1 to {_MOST_STEPS}")
-    for number, step in enumerate(program.steps, start=1):
-        if Program(program.steps[:number], program.pessimistic).without(()).steps != program.steps[:number]:
-            raise UsageError(f"{file}: step {number}, {step.call}, is not possible there; see fuzz in the manual")
-    return program
 
 
 class _FuzzSession:

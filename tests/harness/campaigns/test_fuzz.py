@@ -280,7 +280,7 @@ def test_terminal_and_page_have_the_steps():
         ("[", [], "is not the program.json of a finding"),
         ({"steps": []}, [], "has 0 steps"),
         ({"steps": [{"who": 1, "call": "put"}]}, [], "step 1, put, is not possible"),
-        ({"steps": [{"who": 1, "call": "get", "keys": "z"}]}, [], "step 1, get, is not possible"),
+        ({"steps": [{"who": 1, "call": "get", "keys": "z"}]}, [], "step 1: unknown key 'z'"),
         ({"steps": [{"who": 1, "call": "commit"}] * 2}, [], "step 2, commit, is not possible"),
         ({"steps": [{"who": 1, "call": "shared-lock", "keys": "a"}]}, [], "step 1, shared-lock, is not possible"),
     ],

@@ -1,0 +1,89 @@
+"""Reads the file of a program, and says what is wrong with a step."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.harness.config.toml_file import read_text
+from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
+from quorumquake.harness.core.steps import ENDS, HISTORIES, KEYS, MODES_OF_CALL, MOST_TXNS, Program, Step
+from quorumquake.harness.core.text import count, either
+
+_MOST_STEPS: Final = 200  # more than are ever drawn
+
+
+def read_program(file: Path) -> Program:
+    """Return the program in a file. Raises UsageError if it has an unknown word or an impossible step."""
+    try:
+        content = msgspec.json.decode(read_text(file))
+        _require_fields(content, file)
+        program = msgspec.convert(content, Program)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise UsageError(f"{file} is not the program.json of a finding: {error}") from None
+    if not 0 < len(program.steps) <= _MOST_STEPS:
+        raise UsageError(f"{file} has {count(len(program.steps), 'step')}; a program has 1 to {_MOST_STEPS}")
+    for number, step in enumerate(program.steps, start=1):
+        _require_words(step, f"{file}: step {number}: ")
+        so_far = Program(program.steps[:number], program.pessimistic)
+        if so_far.without(()).steps != so_far.steps:
+            reason = _why_misplaced(so_far) if step.is_well_formed() else _why_malformed(step)
+            raise UsageError(f"{file}: step {number}, {step.call}, is not possible: {reason}")
+    return program
+
+
+def program_notes(program: Program) -> list[str]:
+    """Return a sentence for each pessimistic transaction that has no step, because its number may be a mistake."""
+    idle = set(program.pessimistic) - {step.txn for step in program.steps if step.txn}
+    return [f"pessimistic names transaction {txn}, which has no step" for txn in sorted(idle)]
+
+
+def _require_fields(content: Any, file: Path) -> None:
+    if not isinstance(content, dict):
+        return
+    require_names("field", content, Program.__struct_encode_fields__, f"{file} is not the program.json of a finding: ")
+    steps = content.get("steps")
+    for number, step in enumerate(steps if isinstance(steps, list) else (), start=1):
+        if isinstance(step, dict):
+            require_names("field", step, Step.__struct_encode_fields__, f"{file}: step {number}: ")
+
+
+def _require_words(step: Step, where: str) -> None:
+    if step.call not in MODES_OF_CALL:
+        raise UsageError(f"{where}{unknown_name('call', step.call, MODES_OF_CALL)}")
+    modes = [mode for mode in MODES_OF_CALL[step.call] if mode]
+    if step.mode and not modes:
+        raise UsageError(f"{where}{step.call} takes no `how`; remove it")
+    if step.mode:
+        require_names("`how`", [step.mode], modes, where)
+    require_names("key", step.keys, KEYS, where)
+
+
+def _why_malformed(step: Step) -> str:
+    """Return which field of a step does not fit its call. All its words must be known."""
+    modes = MODES_OF_CALL[step.call]
+    if step.mode not in modes:
+        return f"it needs `how`: {either(list(modes))}"
+    txns = range(MOST_TXNS + 1)
+    if any(msgspec.structs.replace(step, txn=txn).is_well_formed() for txn in txns):
+        outside, inside = (msgspec.structs.replace(step, txn=txn).is_well_formed() for txn in (0, 1))
+        return f"`who` must be from {int(not outside)} to {MOST_TXNS}" if inside else "`who` must be 0"
+    subsets = ("".join(key for at, key in enumerate(KEYS) if bits >> at & 1) for bits in range(1 << len(KEYS)))
+    fitting = [keys for keys in subsets if any(Step(txn, step.call, keys, step.mode).is_well_formed() for txn in txns)]
+    return "it takes no `keys`" if fitting == [""] else f"`keys` must be {either([repr(keys) for keys in fitting])}"
+
+
+def _why_misplaced(program: Program) -> str:
+    """Return why the last step of a program cannot follow the others."""
+    *earlier, step = program.steps
+    if step.call in HISTORIES:
+        return "the history of a key must come before all other steps"
+    if step.call == "repeat":
+        return f"transaction {step.txn} must end first"
+    if any(each.txn == step.txn and each.call in ENDS for each in earlier):
+        return f"transaction {step.txn} has ended"
+    if step.mode == "pipelined":
+        return "a pipelined transaction is optimistic, and neither locks nor scans"
+    return f"transaction {step.txn} must be listed in `pessimistic`"
