@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final, cast
 
@@ -62,7 +62,7 @@ class FeedWatch(Feature):
             raise UsageError(f"--change-feed follows the keys below qq/WORKLOAD/RUN/, and {spec.workload} has others")
 
     def notes(self) -> list[str]:
-        return [] if self.spec.cluster_choice.owned else [NOTE]
+        return _known_panics(self.spec.releases) if self.spec.cluster_choice.owned else [NOTE]
 
     # The subscriber.
 
@@ -70,6 +70,8 @@ class FeedWatch(Feature):
     async def during_run(self) -> AsyncIterator[None]:
         run = self.run
         choice = self.spec.cluster_choice
+        for warning in _known_panics(_store_versions(run.cluster.describe())):
+            run.warn(warning)
         async with contextlib.AsyncExitStack() as stack:
             record = FeedRecord(prefix_of(run.workload), self._open_record())
             store = cast("FeedStore", await self._connect(stack))
@@ -164,6 +166,18 @@ class FeedWatch(Feature):
         from quorumquake.reports.feed import feed_sections  # noqa: PLC0415 (slow, and a check does not need it)
 
         return feed_sections(results)
+
+
+def _known_panics(versions: Iterable[str]) -> list[str]:
+    from quorumquake.cluster.tikv.feed_panics import feed_panic_notes  # noqa: PLC0415 (a check imports no cluster)
+
+    return feed_panic_notes(versions)
+
+
+def _store_versions(described: Mapping[str, Any]) -> list[str]:
+    from quorumquake.reports.run_facts import store_versions  # noqa: PLC0415 (a client process needs no report)
+
+    return store_versions(described.get("stores"))
 
 
 def _lines_of(case: CheckCase) -> Iterable[bytes]:
