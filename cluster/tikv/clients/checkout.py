@@ -26,6 +26,7 @@ class Checkout(NamedTuple):
         version: the crate's version; a Go module states none.
         commit: empty if git does not know the folder.
         dirty: whether files differ from that commit.
+        rust_version: the oldest Rust that the crate accepts; empty if it names none.
     """
 
     folder: Path
@@ -34,6 +35,7 @@ class Checkout(NamedTuple):
     version: str
     commit: str
     dirty: bool
+    rust_version: str = ""
 
     @property
     def name(self) -> str:
@@ -57,7 +59,8 @@ def read_checkout(folder: Path) -> Checkout:
         raise UsageError(f"--client-source: {folder} is not a folder")
     try:
         if (manifest := folder / "Cargo.toml").is_file():
-            return Checkout(folder, "client-rust", *_read_crate(manifest), *_git_state(manifest))
+            name, version, rust_version = _read_crate(manifest)
+            return Checkout(folder, "client-rust", name, version, *_git_state(manifest), rust_version)
         if (manifest := folder / "go.mod").is_file():
             return Checkout(folder, "client-go", _read_module(manifest), "", *_git_state(manifest))
     except (OSError, ValueError) as error:
@@ -67,8 +70,8 @@ def read_checkout(folder: Path) -> Checkout:
     )
 
 
-def _read_crate(manifest: Path) -> tuple[str, str]:
-    """Return the name and the version of the crate. A version that it inherits from a workspace is empty."""
+def _read_crate(manifest: Path) -> tuple[str, str, str]:
+    """Return the crate's name, version and oldest Rust. A version that it inherits from a workspace is empty."""
     tables = tomllib.loads(manifest.read_text(encoding="utf-8"))
 
     def field(table: str, key: str) -> str:
@@ -79,7 +82,10 @@ def _read_crate(manifest: Path) -> tuple[str, str]:
     if not name or not (name.endswith(_RUST_CRATE) or field("lib", "name") == _RUST_LIBRARY):
         found = f"the crate {name}" if name else "no crate"
         raise UsageError(f"--client-source: {manifest} describes {found}; it must be tikv-client or a fork of it")
-    return name, field("package", "version")
+    match tables:
+        case {"package": {"rust-version": {"workspace": True}}, "workspace": {"package": {"rust-version": str(rust)}}}:
+            return name, field("package", "version"), rust
+    return name, field("package", "version"), field("package", "rust-version")
 
 
 def _read_module(manifest: Path) -> str:

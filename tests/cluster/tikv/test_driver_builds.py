@@ -135,3 +135,18 @@ def test_the_real_compiler_follows_a_checkout_and_writes_nothing_there(tmp_path,
     with pytest.raises(EnvironmentFailure, match=r"(?s)cannot be built against .*my fork.*ANSWER"):
         builder.build_against(checkout)
     assert set(fork.rglob("*")) == files
+
+
+@pytest.mark.parametrize(
+    "lines",
+    ['rust-version = "1.93.0"', 'rust-version.workspace = true\n[workspace.package]\nrust-version = "1.93.0"'],
+    ids=["its own", "of its workspace"],
+)
+def test_a_checkout_that_needs_a_newer_rust_says_so_before_the_build(only_tools, tmp_path, lines):
+    manifest = f'[package]\nname = "tikv-client"\nversion = "0.4.0"\n{lines}\n'
+    checkout = read_checkout(write_files(tmp_path / "fork", {"Cargo.toml": manifest}))
+    only_tools("1.92.0", "cargo", "cc")
+    with pytest.raises(EnvironmentFailure, match=r"Rust 1\.93\.0 or newer .*cargo is 1\.92\.0"):
+        build.build_against(checkout)
+    only_tools("1.93.0", "bin/cargo")
+    assert build.find_cargo(checkout) == str(tmp_path / "bin/cargo")

@@ -66,7 +66,7 @@ def build_against(checkout: Checkout, say: Say = lambda _: None) -> Path:
     Raises:
         EnvironmentFailure: a tool is missing, or the compiler reports an error.
     """
-    cargo = find_cargo()
+    cargo = find_cargo(checkout)
     sources = _read_sources()
     sources["Cargo.toml"] = _depend_on(checkout, sources["Cargo.toml"])
     with build_lock(cache_folder(_LIBRARY) / "lock", _LIBRARY, say):
@@ -94,13 +94,16 @@ def client_version() -> str:
     return _manifest()["dependencies"]["tikv-client"]["version"].removeprefix("=")
 
 
-def find_cargo() -> str:
+def find_cargo(checkout: Checkout | None = None) -> str:
     """Return the path of a cargo that can build the driver: the one on the PATH, or else rustup's.
+
+    A ``checkout`` may need a newer Rust than the driver does.
 
     Raises:
         EnvironmentFailure: there is none, or there is no C compiler.
     """
-    needed = _manifest()["package"]["rust-version"]
+    of_driver = _manifest()["package"]["rust-version"]
+    needed = max(of_driver, checkout.rust_version if checkout else "", key=version_numbers)
     rustup = Path(os.environ.get("CARGO_HOME") or Path.home() / ".cargo") / "bin"
     found = []
     for cargo in dict.fromkeys(filter(None, [shutil.which("cargo"), shutil.which("cargo", path=rustup)])):
@@ -112,6 +115,11 @@ def find_cargo() -> str:
         else:
             raise EnvironmentFailure("client-rust needs a C compiler: install cc (Debian: apt install build-essential)")
     reason = f" ({', '.join(found)})" if found else ""
+    if checkout and needed != of_driver:
+        raise EnvironmentFailure(
+            f"{checkout.folder} needs cargo of Rust {needed} or newer{reason}: "
+            f"run `rustup toolchain install {needed}`, and set RUSTUP_TOOLCHAIN={needed}"
+        )
     raise EnvironmentFailure(f"client-rust needs cargo of Rust {needed} or newer{reason}: install it with rustup")
 
 
