@@ -1,4 +1,4 @@
-"""Writes the text of a bug report, with the sections of TiKV's issue template.
+"""Writes the text of a bug report, with the sections of the project that gets it.
 
 All text from a run stands in fenced blocks. Only there does GitHub make no mention of ``@name`` and no link of ``#1``,
 which it does even after a backslash. Each block has a limit, and the limits add up to less than ``ISSUE_BYTES``.
@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from quorumquake.harness.core.text import count, instant, printable
 from quorumquake.reports.bug_report.archive import ARCHIVE, PackedRun
+from quorumquake.reports.bug_report.trackers import TIKV_HEADINGS, Headings, Topic
 from quorumquake.reports.real_shrink import ShrinkResult, failure_rate_words, variant_words
 from quorumquake.reports.story.model import Step, Story, VersionTable
 
@@ -47,22 +48,25 @@ class IssueFacts(NamedTuple):
     hides_cluster: bool
 
 
-def issue_text(facts: IssueFacts, story: Story | None, packed: PackedRun, left_out: Mapping[str, str]) -> str:
+def issue_text(
+    facts: IssueFacts,
+    story: Story | None,
+    packed: PackedRun,
+    left_out: Mapping[str, str],
+    headings: Headings = TIKV_HEADINGS,
+) -> str:
     """Return the body of an issue. ``left_out`` says why the archive lacks some files of the run."""
     absent = {**left_out, **dict.fromkeys(packed.too_large, "GitHub's limit leaves no room for it")}
+    sections: dict[Topic, list[str]] = {
+        "versions": [_fenced(facts.versions)],
+        "machine": [_fenced(facts.machine)],
+        "steps": _reproduction(facts),
+        "expected": [_fenced(_wrapped(facts.expected))],
+        "happened": [_fenced(_wrapped(facts.verdict)), *(_story_parts(story) if story else ())],
+    }
     parts = [
         "## Bug Report",
-        "### What version of TiKV are you using?",
-        _fenced(facts.versions),
-        "### What operating system and CPU are you using?",
-        _fenced(facts.machine),
-        "### Steps to reproduce",
-        *_reproduction(facts),
-        "### What did you expect?",
-        _fenced(_wrapped(facts.expected)),
-        "### What did happened?",  # as the template has it
-        _fenced(_wrapped(facts.verdict)),
-        *(_story_parts(story) if story else ()),
+        *(part for topic, title in headings for part in (title and f"### {title}", *sections[topic])),
         "### Attachment",
         f"`{ARCHIVE}` has these files in the folder `run`:",
         _fenced(_aligned([name, count(size, "byte")] for name, size in sorted(packed.sizes.items())), _MEDIUM),

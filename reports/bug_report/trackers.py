@@ -1,0 +1,103 @@
+"""Chooses the project that gets a bug report, by what the verdict blames, and has the headings of its issues."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final, Literal, NamedTuple
+
+from quorumquake.checkers.client_library import CLIENT_ANOMALY, CLIENT_CHECKERS
+from quorumquake.checkers.library.mistakes import RELAY
+from quorumquake.checkers.run.server_exits import SERVERS
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+
+Topic = Literal["versions", "machine", "steps", "expected", "happened"]
+Headings = tuple[tuple[Topic, str], ...]  # a topic without a title goes on below the heading before it
+
+TIKV_HEADINGS: Final[Headings] = (
+    ("versions", "What version of TiKV are you using?"),
+    ("machine", "What operating system and CPU are you using?"),
+    ("steps", "Steps to reproduce"),
+    ("expected", "What did you expect?"),
+    ("happened", "What did happened?"),  # as the template has it
+)
+PD_HEADINGS: Final[Headings] = (
+    ("steps", "What did you do?"),
+    ("expected", "What did you expect to see?"),
+    ("happened", "What did you see instead?"),
+    ("versions", "What version of PD are you using (`pd-server -V`)?"),
+    ("machine", ""),
+)
+LIBRARY_HEADINGS: Final[Headings] = (
+    ("versions", "Versions of the library and the servers"),
+    ("machine", ""),
+    ("steps", "Steps to reproduce"),
+    ("expected", "Expected result"),
+    ("happened", "Actual result"),
+)
+_LIBRARIES: Final = {"client-go": "tikv/client-go", "client-rust": "tikv/client-rust", "tikv-client": "tikv/client-py"}
+_PD_NAME: Final = re.compile(r"pd\d+|.+-pd-[a-z0-9]+")  # of our containers, and of the pods of TiDB Operator
+
+
+class Tracker(NamedTuple):
+    """Where a bug report belongs.
+
+    Attributes:
+        project: its name.
+        repository: its repository on GitHub; empty if we do not know it.
+        headings: those of its issues.
+        doubt: what else may be to blame, if the run does not decide that.
+    """
+
+    project: str
+    repository: str
+    headings: Headings
+    doubt: str = ""
+
+    def advice(self) -> str:
+        """Return a sentence on where to file the report."""
+        place = f"at https://github.com/{self.repository}/issues" if self.repository else "with its maintainers"
+        if self.doubt:
+            return f"{self.project} or {self.doubt} may be to blame; if it is {self.project}, file the report {place}"
+        return f"the report is about {self.project}: file it {place}"
+
+
+TIKV: Final = Tracker("TiKV", "tikv/tikv", TIKV_HEADINGS)
+PD: Final = Tracker("PD", "tikv/pd", PD_HEADINGS)
+
+
+def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Mapping[str, Any]) -> Tracker:
+    """Return the tracker for one anomaly of ``results``.
+
+    ``library`` is the name of the run's client library, and ``description`` is that of its cluster.
+    """
+    verdict = next(each for each in results.verdicts if anomaly in each.anomalies)
+    if verdict.checker == SERVERS:
+        return _of_server(_ended_node(verdict, anomaly), description)
+    # With other libraries than tikv-client, the servers may have lost the missing part of a commit.
+    if verdict.checker in CLIENT_CHECKERS and (verdict.checker != CLIENT_ANOMALY or library == "tikv-client"):
+        return Tracker(printable(library, 60), _LIBRARIES.get(library, ""), LIBRARY_HEADINGS)
+    tracker = PD if results.workload == "tso" else TIKV
+    has_gaps = any(each.checker == RELAY and each.assumed for each in results.verdicts)
+    is_undecided = has_gaps or verdict.checker == CLIENT_ANOMALY or library == "tikv-client"
+    return tracker._replace(doubt="the client library") if is_undecided else tracker
+
+
+def _ended_node(verdict: Verdict, anomaly: Anomaly) -> str:
+    """Return the name of the server whose exit an anomaly reports; empty if the verdict does not have it."""
+    exits = [each for each in verdict.details.get("exits", ()) if isinstance(each, dict)]
+    return next((str(each.get("node", "")) for each in exits if each.get("time") == anomaly.end_ns), "")
+
+
+def _of_server(node: str, description: Mapping[str, Any]) -> Tracker:
+    """Return the tracker of a server's program. A hosts file can give a node any name, so its address counts first."""
+    tables = [description.get(name) for name in ("nodes", "advertised")]
+    names = [node, *(table.get(node) for table in tables if isinstance(table, dict))]
+    stores = description.get("stores")
+    known = [each.get("address") if isinstance(each, dict) else each for each in stores or ()]
+    if any(name in known for name in filter(None, names)):
+        return TIKV
+    if any(name in (description.get("pd") or ()) for name in filter(None, names)) or _PD_NAME.fullmatch(node):
+        return PD
+    return TIKV if re.fullmatch(r"kv\d+", node) else TIKV._replace(doubt="PD")
