@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.server_exits import DISK_FULL, NO_RESOURCES, Cause, ServerExit
+from quorumquake.harness.history.server_exits import DISK_FULL, KILLED, NO_RESOURCES, Cause, ServerExit
 
 _CRASHES: Final = frozenset({132, 134, 135, 136, 139})  # SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV
 _ORDERED: Final = frozenset({0, 137, 143})  # how servers end after SIGTERM and SIGKILL
@@ -39,12 +39,14 @@ class ServerEvent(NamedTuple):
     Attributes:
         code: the exit code; None for a start.
         read_log: returns what the server has logged between two times, at most so many of the last lines.
+        is_oom: returns whether a SIGKILL came from the kernel, for lack of memory. It may block.
     """
 
     at: int
     node: str
     code: int | None
     read_log: Callable[[int, int, int], bytes]
+    is_oom: Callable[[], bool] = bool
 
 
 Events = Callable[[int, int], list[ServerEvent]]  # returns those between two times, in order; it may block
@@ -159,7 +161,7 @@ class ExitFinder:
                 self._since = event.at + 1
 
     def _take(self, event: ServerEvent) -> None:
-        at, node, code, _ = event
+        at, node, code, *_ = event
         if code is None:
             self._last_start[node] = at
             for each in self._exits:
@@ -170,12 +172,14 @@ class ExitFinder:
         if not ordered or code not in _ORDERED:
             log = self._log(event)
             cause, lines = explain_exit(code, log, self._profile)
+            is_oom = code == KILLED and event.is_oom()
+            ended = ServerExit(at, node, code, "other" if is_oom else cause, lines, out_of_memory=is_oom)
             had_served = self.has_served(node) and self._last_service[node] <= at  # a later one is of its next start
             if (had_served or self._profile.has_served(log)) and not self._profile.gave_up(log):
                 if not ordered or cause == "crash":
-                    self._exits.append(ServerExit(at, node, code, cause, lines))
+                    self._exits.append(ended)
             elif not ordered:
-                self._count_failed_start(ServerExit(at, node, code, cause, lines, failed_starts=1))
+                self._count_failed_start(replace(ended, failed_starts=1))
         self._last_exit[node] = at
 
     def _count_failed_start(self, latest: ServerExit) -> None:
@@ -191,11 +195,13 @@ class ExitFinder:
             entry.failed_starts += 1
             if entry.names_damage and not latest.names_damage:
                 return  # this start has ended before it came to the damage, for instance for lack of a quorum
-            if entry.cause_line and (not latest.cause_line or _TORN.search(latest.cause_line)):
+            is_mute = not latest.out_of_memory and (not latest.cause_line or _TORN.search(latest.cause_line))
+            if entry.cause_line and is_mute:
                 return  # TiKV often exits before its log has the last line, or all of it
             entry.exit_code = latest.exit_code
             entry.cause = latest.cause
             entry.lines = latest.lines
+            entry.out_of_memory = latest.out_of_memory
 
     def _log(self, event: ServerEvent) -> list[str]:
         """What a server has logged since its exit before this one: the last lines, back to a panic."""

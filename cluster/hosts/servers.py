@@ -207,6 +207,10 @@ class Servers:
         for each in self.exits.found(0):
             if each.restarted is not None:
                 continue
+            if each.out_of_memory:
+                raise EnvironmentFailure(
+                    f"the kernel killed {each.node} for lack of memory: free some, or start fewer nodes"
+                )
             lines = "\n".join(each.lines)
             if each.failed_starts and (cause := _misconfiguration(each) or await self._diagnose_once(each.node)):
                 raise EnvironmentFailure(f"{each.node} refuses its configuration: {cause}")

@@ -220,7 +220,8 @@ class NodeUpgrades:
             found = msgspec.to_builtins(failing)
             if node.host.role == "tikv" and await self._api.leader() is None:
                 found["cause"] = "other"  # TiKV panics if it starts without a leader of PD
-            return {"state": state, "why": "it gives up while it starts"} | {
+            why = "the kernel kills it for lack of memory" if failing.out_of_memory else "it gives up while it starts"
+            return {"state": state, "why": why} | {
                 key: found[key] for key in ("cause", "exit_code", "failed_starts", "lines")
             }
         if version:

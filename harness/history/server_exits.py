@@ -77,6 +77,7 @@ class ServerExit(msgspec.Struct):
         failed_starts: how often the server gave up in a row while it started, the first time at ``time``. The harness
             then starts it again. 0: it had served before it ended.
         last_attempt: when the last of these starts began, like ``time``; None if that is not known.
+        out_of_memory: whether the kernel killed it for lack of memory. The cause is then ``other``.
     """
 
     time: int
@@ -87,6 +88,7 @@ class ServerExit(msgspec.Struct):
     restarted: int | None = None
     failed_starts: int = 0
     last_attempt: int | None = None
+    out_of_memory: bool = False
 
     @staticmethod
     def unwatched(time: int, lines: list[str]) -> ServerExit:
@@ -156,7 +158,15 @@ class ServerExit(msgspec.Struct):
     def likeness(self) -> tuple[object, ...]:
         """A key for grouping equal failures. It ignores the node, and times and other numbers in the message."""
         message, _, place = without_numbers(self.cause_line).partition(" [location=")
-        return self.cause, self.exit_code, self.failed_starts > 0, self.recovered, message[:_ALIKE], place
+        return (
+            self.cause,
+            self.exit_code,
+            self.out_of_memory,
+            self.failed_starts > 0,
+            self.recovered,
+            message[:_ALIKE],
+            place,
+        )
 
     @property
     def names_damage(self) -> bool:
@@ -178,6 +188,12 @@ class ServerExit(msgspec.Struct):
             )
         if self.cause == "full":
             return f"the disk of {self.node} was full {when}, although no fault had filled it"
+        return self._describe_exit(when)
+
+    def _describe_exit(self, when: str) -> str:
+        if self.out_of_memory:
+            phase = " while it started" if self.failed_starts else ""
+            return f"{self.node} was killed by the kernel for lack of memory{phase} {when} (exit code {self.exit_code})"
         code = f"exit code {self.exit_code}" + (", killed by SIGKILL" if self.exit_code == KILLED else "")
         if self.failpoint and not self.failed_starts:
             return f"{self.node} panicked at the failpoint {self.failpoint} {when}"

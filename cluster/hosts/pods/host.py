@@ -109,7 +109,8 @@ class PodHost(InventoryHost):
         elif is_oom:
             event = self.events.pop()
             line = b"the kubelet reports OOMKilled: the container ran out of memory\n"
-            self.events.append(event._replace(read_log=lambda *period: event.read_log(*period) + line))
+            explained = event._replace(read_log=lambda *period: event.read_log(*period) + line, is_oom=lambda: True)
+            self.events.append(explained)
 
     async def is_being_restarted(self) -> bool:
         """Return whether the kubelet has begun to end the running server because of its liveness probe."""
