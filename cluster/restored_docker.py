@@ -19,7 +19,6 @@ from quorumquake.cluster.api import OnStep
 from quorumquake.cluster.hosts.docker import locality
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.host import DockerHost
-from quorumquake.cluster.hosts.docker.images import ensure_images
 from quorumquake.cluster.hosts.docker.objects import SubnetInUse
 from quorumquake.cluster.tikv.data_archive import data_stream, verify_archives
 from quorumquake.cluster.tikv.layout import CONFIG, ClusterLayout, NodeSpec, layer_named
@@ -47,8 +46,8 @@ class RestoredCluster(DockerCluster):
 
     image_advice = "the data needs the images of its run, so build or load this one"
 
-    def __init__(self, name: str, kept: KeptData, folder: Path) -> None:
-        layout = _layout(name, kept)
+    def __init__(self, name: str, kept: KeptData, folder: Path, debug_info: str | None = None) -> None:
+        layout = _layout(name, kept, debug_info)
         self._archives = {node.name: folder / node.archive for node in kept.nodes}
         self._settings = dict(zip(self._archives, verify_archives(self._archives.values()), strict=True))
         engine = Engine()
@@ -70,7 +69,6 @@ class RestoredCluster(DockerCluster):
         settings = self._settings[host.name]
         if host.role == "tikv":
             settings = laid_over(settings, layer_named("restored"))
-        await ensure_images(self._engine, [host.image], self.image_advice)
         await host.create(CONFIG, tomlkit.dumps(settings).encode())
         await host.import_files(data_stream(self._archives[host.name]))
 
@@ -113,7 +111,7 @@ class RestoredCluster(DockerCluster):
         return all(answers) and bool(regions) and all(region.leader for region in regions)
 
 
-def _layout(name: str, kept: KeptData) -> ClusterLayout:
+def _layout(name: str, kept: KeptData, debug_info: str | None = None) -> ClusterLayout:
     """Return the layout that the cluster had at the end of its run. Raise a UsageError if there can be none such."""
     roles = [node.role for node in kept.nodes]
     if set(roles) != set(IMAGE_OPTIONS) or not _has_distinct_nodes(kept):
@@ -121,7 +119,8 @@ def _layout(name: str, kept: KeptData) -> ClusterLayout:
     chosen = {"pd": roles.count("pd"), "kv": roles.count("tikv"), "subnet": kept.subnet, "version": kept.nodes[0].tag}
     images = {IMAGE_OPTIONS[node.role]: node.image for node in kept.nodes}
     nodes = tuple(NodeSpec(node.name, node.role, node.address) for node in kept.nodes)
-    return msgspec.structs.replace(ClusterLayout.of(name, docker_options({**chosen, **images})), nodes=nodes)
+    options = docker_options({**chosen, **images, "debug-info": debug_info})
+    return msgspec.structs.replace(ClusterLayout.of(name, options), nodes=nodes)
 
 
 def _has_distinct_nodes(kept: KeptData) -> bool:

@@ -11,7 +11,7 @@ import time
 from collections.abc import Coroutine, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Literal, TypeVar
 
 import msgspec
 
@@ -36,6 +36,7 @@ from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.helper import try_commands
 from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec, find_events
 from quorumquake.cluster.hosts.docker.images import ensure_images, image_id, run_once
+from quorumquake.cluster.hosts.docker.memory_plan import MemoryPlan
 from quorumquake.cluster.hosts.docker.objects import (
     FoundCluster,
     create_network,
@@ -48,18 +49,18 @@ from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER, lock_cluster
 from quorumquake.cluster.hosts.host import STOP_S, Host, MachineLimits
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
-from quorumquake.cluster.linux.process import require_memory
 from quorumquake.cluster.saved_docker import save_data
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.handovers import Handovers
-from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec, store_layers
+from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec
 from quorumquake.cluster.tikv.leases import why_no_drift
 from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
 from quorumquake.cluster.tikv.raft_relay import RaftRelay
+from quorumquake.cluster.tikv.stop_timeout import stop_timeout_s
 from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup, refusal_in
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import check_tags, read_versions
@@ -72,9 +73,6 @@ from quorumquake.harness.system.aio import real_time_runner
 
 T = TypeVar("T")
 Origin = Literal["for a run", "to stay", "existing"]
-
-MEMORY_PER_NODE_MB: Final = 200
-QUICK_STOP_S: Final = 10
 
 
 class DockerCluster(TikvCluster):
@@ -93,6 +91,7 @@ class DockerCluster(TikvCluster):
         upgrades: upgrades the nodes; None if they cannot be upgraded.
         needs_failpoints: whether ``start`` refuses stores that were built without failpoints.
         needs_relay: whether ``start`` puts ``relay`` between the stores, for faults of Raft messages.
+        memory: decides whether the stores load their debug information.
         setup: decides the configuration of new servers.
         keeps_drift: whether clocks may drift even if the stores' lease is too long for that, as a scenario demands.
     """
@@ -115,7 +114,9 @@ class DockerCluster(TikvCluster):
         self.shares_machine = shares_machine
         self._remote = None if shares_machine else remote.RemoteAccess(engine, layout.name, layout.options.subnet)
         self._origin: Origin = origin
-        self._stop_s = STOP_S if next_release else _stop_timeout_s(layout.options)
+        wish = layout.options.debug_info
+        self.memory = MemoryPlan(engine, layout.name, PROGRAMS["tikv"], wish, shares_machine=shares_machine)
+        self._stop_s = STOP_S if next_release else stop_timeout_s(layout.options)
         self.hosts = {node.name: self._host(node, layout.image(node.role)) for node in layout.nodes}
         events = self._remote.find_events if self._remote else partial(find_events, engine, layout.name)
         trial = partial(try_commands if shares_machine else remote.try_commands, engine)
@@ -182,6 +183,8 @@ class DockerCluster(TikvCluster):
         spec = msgspec.structs.replace(spec, stop_s=self._stop_s)
         if self.layout.options.disks:
             spec = msgspec.structs.replace(spec, disk=self._disk_folder() / node.name, data=DATA)
+        if node.role == "tikv":
+            spec = msgspec.structs.replace(spec, image_to_run=self.memory.image_to_run)
         return (remote.RemoteHost if self._remote else DockerHost)(self._engine, self.layout.name, spec)
 
     def _why_no_disks(self) -> str:
@@ -334,17 +337,17 @@ class DockerCluster(TikvCluster):
 
     async def _create(self, on_step: OnStep) -> None:
         layout = self.layout
-        count = len(self.hosts)
-        require = self._remote.require_memory if self._remote else require_memory
-        require(count * MEMORY_PER_NODE_MB, f"{count} nodes", "choose fewer with --pd and --kv")
         on_step("looking for the images, and pulling missing ones")
         tags = ("", self.upgrades.tag) if self.upgrades else ("",)
         images = [layout.image(role, tag) for tag in tags for role in PROGRAMS]
-        await ensure_images(self._engine, images, self.image_advice)
+        await ensure_images(self._engine, [*images, *{host.image for host in self.hosts.values()}], self.image_advice)
+        stores = [host.image for host in self.hosts.values() if host.role == "tikv"]
+        later = [layout.image("tikv", tag) for tag in tags[1:]]
+        self.facts |= await self.memory.prepare(len(self.hosts), stores, later, on_step)
         if self.needs_relay:
             on_step("starting the relay of Raft messages")
             await self.relay.start()
-        on_step(f"creating the containers of {count} nodes")
+        on_step(f"creating the containers of {len(self.hosts)} nodes")
         await self._engine.call(self._create_network)
         if self._remote:
             await self._remote.connect()
@@ -539,16 +542,6 @@ class _Membership:
         if evidence.verified:
             await cluster.remove_host(node)
         return evidence
-
-
-def _stop_timeout_s(options: DockerOptions) -> int:
-    """Return the seconds from SIGTERM to SIGKILL.
-
-    If one of our layers shortens TiKV's graceful shutdown, a store that still runs after a few seconds is waiting for a
-    PD that is down, and would never end by itself.
-    """
-    servers = (layer.get("server", {}) for layer in store_layers(options).values())
-    return QUICK_STOP_S if any("graceful-shutdown-timeout" in server for server in servers) else STOP_S
 
 
 def layout_of(found: FoundCluster) -> ClusterLayout | None:

@@ -1,4 +1,4 @@
-"""Processes of this machine: whether one has ended or is frozen, and which capabilities and memory we have."""
+"""Processes of this machine: whether one has ended or is frozen, and which capabilities we have."""
 
 from __future__ import annotations
 
@@ -59,14 +59,3 @@ def has_capabilities(*capabilities: int) -> bool:
         held = int(effective.split()[1], 16)
         return all(held >> capability & 1 for capability in capabilities)
     return False
-
-
-def require_memory(needed_mb: int, what: str, advice: str) -> None:
-    """Raise an EnvironmentFailure if less memory is free than ``what`` need."""
-    try:
-        lines = Path("/proc/meminfo").read_text().splitlines()
-    except OSError:
-        return
-    free = next((int(line.split()[1]) // 1024 for line in lines if line.startswith("MemAvailable:")), needed_mb)
-    if free < needed_mb:
-        raise EnvironmentFailure(f"{what} need about {needed_mb} MB of memory, but only {free} MB are free: {advice}")

@@ -32,7 +32,7 @@ from quorumquake.workloads.parts.registry import workload_class
 # Options that may differ: they name the release, or do not change what a run does.
 FREE: Final = frozenset(
     {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to", *ACCESS}
-    | KEPT_DATA.keys()
+    | {"debug-info", *KEPT_DATA}
 )
 Known = Sequence[KnownAnomaly] | None  # what is accepted; None: what each run accepted
 TESTS: Final = frozenset({"nemesis", "workload-opt"})  # options that make another test of a workload

@@ -8,6 +8,7 @@ import re
 from pathlib import Path
 from typing import Any
 
+from quorumquake.cluster.hosts.docker.debug_images import remove_unused_images
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.locality import shares_machine
 from quorumquake.cluster.hosts.docker.objects import FoundCluster, clusters_with_disks, find_clusters, remove_cluster
@@ -49,7 +50,7 @@ def restore(run: Path, name: str, typed: dict[str, Any]) -> ExitCode:
         if typed.get(option, SERVERS[option].default) != value:
             command = kept.restore_command(str(run))
             raise UsageError(f"the data needs --{option} {value!r}; if you trust that, run `{command}`")
-    cluster = RestoredCluster(name, kept, folder.data)
+    cluster = RestoredCluster(name, kept, folder.data, typed.get("debug-info"))
     _start_to_stay(cluster)
     for problem in cluster.problems:
         say(f"warning: {problem}")
@@ -222,12 +223,16 @@ def down(name: str) -> ExitCode:
 
 
 def clean(everything: bool) -> ExitCode:
-    """Remove the clusters, disks and folders that crashed runs left behind; with ``everything``, all clusters."""
+    """Remove the clusters, disks and folders that crashed runs left behind; with ``everything``, all clusters.
+
+    Then remove the derived images that no container uses.
+    """
     engine = Engine()
     with_disks = clusters_with_disks(engine)  # first, because a new cluster has its network before its disks
     clusters = {found.name: found for found in find_clusters(engine)}
     chosen = [name for name, found in clusters.items() if everything or is_orphaned(found)]
     chosen += [name for name in with_disks if name not in clusters]
     removed = [each for name in chosen for each in remove_cluster(engine, name)] + remove_abandoned_folders()
+    removed += remove_unused_images(engine)
     say(f"removed {', '.join(removed)}" if removed else "there is nothing to remove")
     return ExitCode.VALID

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import importlib.util
 import os
 import platform
@@ -16,9 +17,10 @@ import msgspec
 
 from quorumquake.cluster.sql.connection import DRIVERS
 from quorumquake.harness.config.option_table import PD
-from quorumquake.harness.config.options import ACCESS
+from quorumquake.harness.config.options import ACCESS, SERVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.system.install_hint import install_hint
+from quorumquake.harness.system.memory import amount
 from quorumquake.reports.console import as_json, show
 
 if TYPE_CHECKING:
@@ -41,8 +43,10 @@ _REQUIRED: Final = (  # click and msgspec are imported by now
     "time_machine",
     "uvloop",
 )
+_DEEP_STORES: Final = 4
 _ENOUGH_DISK: Final = 200_000_000  # bytes
 _ENOUGH_FOR_DOCKER: Final = 2_000_000_000
+_PUBLISHED_DEBUG_INFO: Final = 1_900_000_000  # in each store of pingcap/tikv:v8.5.8, by a public measurement
 _MECHANISM_PREFIX: Final = "fault: "  # marks the diagnosis of a way to inject faults, which only JSON shows
 _POSSIBLE: Final = "can be injected into a cluster in Docker"
 
@@ -63,7 +67,7 @@ class Diagnosis(msgspec.Struct, frozen=True):
 
 def doctor(typed: dict[str, Any]) -> ExitCode:
     """Print what works on this machine, one line for each finding."""
-    findings = [*_cluster(typed), *(_examine_hosts(Path(typed["hosts"])) if typed.get("hosts") else examine())]
+    findings = [*_cluster(typed), *(_examine_hosts(Path(typed["hosts"])) if typed.get("hosts") else examine(typed))]
     if typed.get("format") == "json":
         # The first release had "says" in place of "text".
         show(as_json([{**msgspec.to_builtins(each), "says": each.text} for each in findings]))
@@ -82,11 +86,12 @@ def _examine_hosts(path: Path) -> list[Diagnosis]:
     return [Diagnosis(*finding) for finding in examine_nodes(path)]
 
 
-def examine() -> list[Diagnosis]:
+def examine(typed: Mapping[str, Any] | None = None) -> list[Diagnosis]:
     """Examine Python, libraries, clients, Docker, Chromium and the current folder. An error becomes a diagnosis."""
     findings: list[Diagnosis] = []
     clients = (_client_go, _client_rust, _tikv_client, _sql)
-    for examination in (_python, _libraries, *clients, _docker, _chromium, _current_folder):
+    docker = functools.update_wrapper(functools.partial(_docker, typed or {}), _docker)
+    for examination in (_python, _libraries, *clients, docker, _chromium, _current_folder):
         try:
             findings.extend(examination())
         except Exception as error:  # noqa: BLE001 (the other examinations still run)
@@ -165,8 +170,8 @@ def _sql() -> Iterator[Diagnosis]:
         yield Diagnosis("sql", "ok", "--cluster postgresql://... and --cluster mysql://... can be used")
 
 
-def _docker() -> Iterator[Diagnosis]:
-    """Yield diagnoses of the Docker engine, of its disk, and of the faults that can be injected there."""
+def _docker(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
+    """Yield diagnoses of the Docker engine, of its disk and memory, and of the faults that can be injected there."""
     from quorumquake.cluster.hosts.docker import engine, helper, locality, remote  # noqa: PLC0415
 
     try:
@@ -174,6 +179,7 @@ def _docker() -> Iterator[Diagnosis]:
             is_local = locality.shares_machine(docker)
             faults = helper.local_capabilities() if is_local else remote.remote_capabilities(docker)
             disk = _docker_disk(docker, is_local=is_local)
+            memory = _docker_memory(docker, typed, is_local=is_local)
     except remote.NoHelpers as failure:
         yield Diagnosis("docker", "missing", f"the engine is remote, so it needs helper containers, but {failure}")
         return
@@ -184,6 +190,7 @@ def _docker() -> Iterator[Diagnosis]:
         how = "" if is_local else " through a tunnel, with client-go; it shares no network with this machine"
         yield Diagnosis("docker", "ok", f"engine {docker.version}: --cluster docker can be used{how}")
         yield disk
+        yield memory
     for names, capability in faults:
         text = _POSSIBLE if capability.available else capability.reason
         yield Diagnosis(_MECHANISM_PREFIX + names, "ok" if capability.available else "missing", text)
@@ -210,6 +217,40 @@ def _docker_disk(engine: Engine, *, is_local: bool) -> Diagnosis:
         return Diagnosis(subject, "missing", f"{text}; a cluster may fill it, so free some space")
     advice = "; a --pd-config of your own needs schedule.low-space-ratio = 0.999" if is_low_space(free, size) else ""
     return Diagnosis(subject, "ok", text + advice)
+
+
+def _docker_memory(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Diagnosis:
+    """Compare the free memory with what the nodes of a deep run need. It pulls and derives no image."""
+    from quorumquake.cluster.hosts.docker import debug_images, free_memory, memory_plan  # noqa: PLC0415
+    from quorumquake.cluster.tikv.layout import PROGRAMS  # noqa: PLC0415
+
+    subject = "docker's memory"
+    name, tag = (typed.get(option, SERVERS[option].default) for option in ("kv-image", "version"))
+    image = f"{name}:{tag}"
+    unknown = ""
+    try:
+        room = free_memory.FreeMemory(engine, shares_machine=is_local).at_least()
+    except EnvironmentFailure as failure:
+        return Diagnosis(subject, "missing", f"it cannot be measured: {failure}")
+    try:
+        size = debug_images.inflated_size(engine, image, PROGRAMS["tikv"])
+        source = f"the debug information of {image}"
+    except EnvironmentFailure:
+        size = _PUBLISHED_DEBUG_INFO if name == SERVERS["kv-image"].default else 0
+        source = "the usual debug information of a published image"
+        unknown = f", and more if {image} has debug information; it is not here, or cannot be read"
+    least = memory_plan.MemoryNeed(SERVERS["pd"].default, 0).with_more_stores(_DEEP_STORES)
+    text = f"{amount(room.free)} free {room.where}; " if room else ""
+    text += f"the {least.nodes} nodes of a deep run"
+    if not size:
+        text += f" need {amount(least.total)}{unknown}"
+    else:
+        most = least._replace(debug_info=size)
+        choice = "keep" if most.fits_well(room) else "drop"
+        text += f" need {amount(least.total)}, or {amount(most.total)} with {source}, which a run will {choice}"
+    if room and room.free < least.total:
+        return Diagnosis(subject, "missing", f"{text}; free some memory, or choose fewer nodes with --pd and --kv")
+    return Diagnosis(subject, "ok", text)
 
 
 def _nemeses(mechanisms: Mapping[str, Capability]) -> Iterator[Diagnosis]:

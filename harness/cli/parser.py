@@ -201,7 +201,7 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
     },
     _REAL_CLUSTER,
     ACCESS,
-    {name: SERVERS[name] for name in ("version", "pd-image", "kv-image", "subnet")},
+    {name: SERVERS[name] for name in ("version", "pd-image", "kv-image", "subnet", "debug-info")},
     TEST_DRIVER,
 )
 def try_driver(typed: dict[str, Any]) -> ExitCode:
@@ -227,7 +227,7 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
 
 @cli.command("past-bugs")
 @click.argument("names", metavar="[NAME]...", nargs=-1)
-@takes({name: SERVERS[name] for name in ("version", "pd-image", "kv-image", "subnet")}, OUT, OUTPUT)
+@takes({name: SERVERS[name] for name in ("version", "pd-image", "kv-image", "subnet", "debug-info")}, OUT, OUTPUT)
 @_JUNIT
 def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Test a release for bugs that TiKV once had.
@@ -458,12 +458,12 @@ def new_examples() -> ExitCode:
 
 
 @cli.command()
-@takes(_DOCTOR_CLUSTER, ACCESS, HOSTS, OUTPUT)
+@takes(_DOCTOR_CLUSTER, ACCESS, HOSTS, {name: SERVERS[name] for name in ("version", "kv-image")}, OUTPUT)
 def doctor(**options: Any) -> ExitCode:
     """Examine what works on this machine.
 
     With --cluster it also connects to that cluster, and reads one key. With --hosts it examines those nodes instead of
-    this machine.
+    this machine. --kv-image and --version name the image whose need of memory it counts.
     """
     return _load("cli.doctor").doctor(**options)
 
@@ -495,7 +495,7 @@ def up(**options: Any) -> ExitCode:
 @cluster.command()
 @click.argument("run", type=click.Path(path_type=Path))
 @click.option("--name", metavar="NAME", default="restored", show_default=True, help="Name of the cluster.")
-@takes({name: SERVERS[name] for name in ("pd-image", "kv-image", "subnet")})
+@takes({name: SERVERS[name] for name in ("pd-image", "kv-image", "subnet", "debug-info")})
 def restore(**options: Any) -> ExitCode:
     """Start a cluster from the data of an invalid run.
 
@@ -546,7 +546,7 @@ def down(**options: Any) -> ExitCode:
 @cluster.command()
 @click.option("--all", "everything", is_flag=True, help="Also remove clusters that `up` has started.")
 def clean(**options: Any) -> ExitCode:
-    """Remove what crashed runs left behind."""
+    """Remove what crashed runs left behind, and unused derived images."""
     return _load("cli.cluster_commands").clean(**options)
 
 

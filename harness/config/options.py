@@ -87,6 +87,13 @@ class DockerOptions:
     api_v1: bool = False  # forces API version 1 if the user's file asks for 2
     keyspace: str = ""  # one that PD creates besides DEFAULT
     disks: bool = docker_option(False, FLAG, "Give each node its own disk, which the faults of disks need.", off=False)
+    debug_info: str | None = docker_option(
+        None,
+        choice("auto", "keep", "drop"),
+        "Whether the stores load their debug information: it adds line numbers to backtraces, and takes about 2 GB "
+        "in each store of a published image. [default: auto, which drops it if memory is short]",
+        off=None,
+    )
 
     @property
     def kv_layers(self) -> tuple[str, ...]:
@@ -429,7 +436,7 @@ class RunSpec(RunOptions):
         """The command that repeats the run, unless a scenario says which faults and operations it has."""
         words = ["quorumquake", "run", self.workload]
         limit = RUN["time-limit"]
-        omitted = {"out", "no-keep-data"}
+        omitted = {"out", "no-keep-data", "debug-info"}
         if self.added:
             omitted.add("nemesis")
         if self.extends and self.time_limit_s == limit.read(limit.default):  # a given limit is kept

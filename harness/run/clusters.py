@@ -164,6 +164,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
         else:
             cluster = DockerCluster.new(servers, "", options.used_library, options.releases[1:])
         cluster.set_up_for(needs_of(options))
+        cluster.memory.joining = int("membership" in options.nemesis)
         if options.uses_library and not options.uses_raw and cluster.setup.serves_only_raw_keys():
             raise UsageError(f"{servers.kv_config} {ONLY_RAW_KEYS}")
     cluster.api.use_keys_of(Access.of(options))

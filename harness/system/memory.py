@@ -49,17 +49,17 @@ class Room(NamedTuple):
 class Memory:
     """Measures the memory left for this process. It finds the cgroups once, and reads their use at each call."""
 
-    def __init__(self, root: Path = Path("/")) -> None:
-        """Find the cgroups that limit this process. ``root`` is the folder that has ``proc`` and ``sys``."""
+    def __init__(self, root: Path = Path("/"), process: int | None = None) -> None:
+        """Find the cgroups that limit this process, or another one. ``root`` has the folders ``proc`` and ``sys``."""
         self._proc = root / "proc"
-        self._cgroups = _limited_cgroups(root)
+        self._cgroups = _limited_cgroups(root, str(process or "self"))
 
-    def shared(self) -> Room | None:
+    def shared(self, *, with_swap: bool = True) -> Room | None:
         """Return the memory left on the machine or in a cgroup, whichever is tighter; None except on Linux."""
         machine = _table(self._proc / "meminfo")
         if "MemAvailable" not in machine:
             return None
-        swap = machine.get("SwapFree", 0) << 10
+        swap = machine.get("SwapFree", 0) << 10 if with_swap else 0
         rooms = [Room((machine["MemAvailable"] << 10) + swap, machine.get("MemTotal", 0) << 10, MACHINE)]
         rooms += filter(None, (_cgroup_room(folder, swap) for folder in self._cgroups))
         return min(rooms, key=lambda room: room.free - room.reserve)
@@ -102,9 +102,9 @@ def _physical() -> Room | None:
     return Room(size, size, MACHINE) if size > 0 else None
 
 
-def _limited_cgroups(root: Path) -> list[Path]:
-    """Return the folders of this process's memory cgroup and of those above it, if they have a limit."""
-    lines = [line.split(":", 2) for line in _text(root / "proc/self/cgroup").splitlines()]
+def _limited_cgroups(root: Path, process: str) -> list[Path]:
+    """Return the folders of a process's memory cgroup and of those above it, if they have a limit."""
+    lines = [line.split(":", 2) for line in _text(root / f"proc/{process}/cgroup").splitlines()]
     paths = {name: line[2] for line in lines if len(line) == 3 for name in line[1].split(",")}
     own = paths.get("memory", paths.get(""))  # the one hierarchy of v2 has no name
     mount = r"cgroup \S+ \S*\bmemory\b" if "memory" in paths else "cgroup2 "

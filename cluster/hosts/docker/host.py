@@ -41,6 +41,8 @@ from quorumquake.harness.core.time import SECOND
 
 _LOG_OPTIONS: Final = {"max-size": "500m", "max-file": "2"}
 _LOG_LINES: Final = 200_000
+_OOM_BEFORE_NS: Final = 10 * SECOND  # a large process needs time to end
+_OOM_AFTER_NS: Final = SECOND // 2  # the engine may learn of the exit first
 # An image may set a proxy itself, and Podman passes on its own. The servers would then not reach each other.
 _NO_PROXY: Final = {spelling: "" for name in PROXY_VARIABLES for spelling in (name, name.lower())}
 
@@ -54,6 +56,7 @@ class HostSpec(msgspec.Struct, frozen=True):
         disk: the folder of this machine with the node's own disk; None if it has none.
         data: the folder within ``volume`` that is on this disk.
         stop_s: from SIGTERM to SIGKILL.
+        image_to_run: returns the image that a container gets in place of the given one. It may block.
     """
 
     name: str
@@ -66,13 +69,14 @@ class HostSpec(msgspec.Struct, frozen=True):
     disk: Path | None = None
     data: str = ""
     stop_s: int = STOP_S
+    image_to_run: Callable[[str], str] = str
 
 
 class DockerHost:
     """Implements ``Host`` by the two containers of a node.
 
     Attributes:
-        image: the current image of the server.
+        image: the current image of the server, as the user named it.
         disk: the node's own disk, if it has one.
         network: the node's network, once ``find_network`` has found it.
     """
@@ -190,6 +194,12 @@ class DockerHost:
 
     def _create_server(self, image: str, predecessor: str = "") -> None:
         """Create the container of the server, with the files of its predecessor if there is one."""
+        try:
+            self._create_container(self._spec.image_to_run(image), predecessor)
+        except docker.errors.ImageNotFound:  # `cluster clean` has just removed a derived image
+            self._create_container(self._spec.image_to_run(image), predecessor)
+
+    def _create_container(self, image: str, predecessor: str) -> None:
         api = self._engine.api
         program, *flags = self._spec.command
         api.create_container(
@@ -214,7 +224,8 @@ class DockerHost:
 
         Raises EnvironmentFailure.
         """
-        return await run_once(self._engine, self._cluster, self.image, [*self._spec.command, *flags], self._server)
+        image = await self._engine.call(self._spec.image_to_run, self.image)
+        return await run_once(self._engine, self._cluster, image, [*self._spec.command, *flags], self._server)
 
     def read_file(self, path: str) -> bytes:
         """Return the content of a file in the server's container. Blocks, and raises EnvironmentFailure."""
@@ -340,8 +351,26 @@ def find_events(engine: Engine, cluster: str, since: int, until: int) -> list[Se
         container = event["Actor"]["ID"]
         attributes = event["Actor"]["Attributes"]
         code = None if event["Action"] == "start" else int(attributes["exitCode"])
-        found.append(ServerEvent(event["timeNano"], attributes[NODE], code, partial(_read_log, engine, container)))
+        at = event["timeNano"]
+        is_oom = partial(_was_killed_for_memory, engine, container, at)
+        found.append(ServerEvent(at, attributes[NODE], code, partial(_read_log, engine, container), is_oom))
     return found
+
+
+def _was_killed_for_memory(engine: Engine, container: str, died: int) -> bool:
+    """Return whether the engine reports a lack of memory around a container's exit, and no order to kill it.
+
+    ``State.OOMKilled`` would not do: a restart clears it, and it does not say when memory was short.
+    """
+    filters = {"type": "container", "container": container, "event": ["oom", "kill", "start"]}
+    period = _seconds(max(died - _OOM_BEFORE_NS, 0)), _seconds(died + _OOM_AFTER_NS)
+    api: Any = engine.api
+    is_oom = False
+    for event in engine.call_blocking(lambda: list(api.events(*period, filters, decode=True))):
+        if event["Action"] == "start" and event["timeNano"] > died:
+            break
+        is_oom = event["Action"] == "oom"
+    return is_oom
 
 
 def _read_log(engine: Engine, container: str, since: int, until: int, lines: int) -> bytes:

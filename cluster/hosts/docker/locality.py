@@ -39,18 +39,19 @@ def shares_machine(engine: Engine) -> bool:
     Raises:
         EnvironmentFailure: the engine does not answer.
     """
-    if not _shares_kernel(engine) or engine.is_rootless:
+    if not shares_kernel(engine) or engine.is_rootless:
         return False
     return _listens_here(engine) or _starts_containers_here(engine)
 
 
 def own_socket(engine: Engine) -> str:
     """The path of an engine's socket as the engine knows it, so that a container can mount it. Blocks."""
-    is_here = shares_machine(engine) or (_shares_kernel(engine) and engine.is_rootless)
+    is_here = shares_machine(engine) or (shares_kernel(engine) and engine.is_rootless)
     return (is_here and _socket_path(engine)) or _USUAL_SOCKET
 
 
-def _shares_kernel(engine: Engine) -> bool:
+def shares_kernel(engine: Engine) -> bool:
+    """Whether an engine seems to run on the kernel of this machine, as a rootless one does, too."""
     return sys.platform == "linux" and engine.kernel == os.uname().release
 
 
@@ -81,7 +82,7 @@ def limits_of_containers(engine: Engine) -> MachineLimits:
     open_files = None
     free = None
     size = 0
-    with _probe_container(engine) as (_, pid), contextlib.suppress(OSError):
+    with probe_container(engine) as (_, pid), contextlib.suppress(OSError):
         hard_limit = re.search(r"^Max open files +\S+ +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
         open_files = hard_limit and int(hard_limit[1])
     with contextlib.suppress(OSError):
@@ -91,14 +92,14 @@ def limits_of_containers(engine: Engine) -> MachineLimits:
 
 def _starts_containers_here(engine: Engine) -> bool:
     """Start a container, and look for it among the processes of this machine."""
-    with _probe_container(engine) as (container, pid), contextlib.suppress(OSError):
+    with probe_container(engine) as (container, pid), contextlib.suppress(OSError):
         is_ours = container in Path(f"/proc/{pid}/cgroup").read_text()
         return is_ours and _is_beside_us(int(_status(pid, "PPid")[0]))
     return False
 
 
 @contextlib.contextmanager
-def _probe_container(engine: Engine) -> Iterator[tuple[str, int]]:
+def probe_container(engine: Engine) -> Iterator[tuple[str, int]]:
     """Keep an idle container running during the block; yield its container id and its process id."""
     api = engine.api
     call = engine.call_blocking

@@ -183,12 +183,6 @@ class RemoteAccess:
         events = find_events(self._engine, self._cluster, since + ahead, until + ahead)
         return [event._replace(at=event.at - ahead, read_log=partial(read_log, event)) for event in events]
 
-    def require_memory(self, needed_mb: int, what: str, advice: str) -> None:
-        """Raise an EnvironmentFailure if the engine's machine has less memory than ``what`` need. Blocks."""
-        total = self._engine.info["MemTotal"] >> 20
-        if total < needed_mb:
-            raise EnvironmentFailure(f"{what} need about {needed_mb} MB of memory, but Docker has {total} MB: {advice}")
-
 
 def try_commands(engine: Engine, commands: Sequence[Sequence[str]]) -> list[CommandResult]:
     """Try commands in a helper container that belongs to no node, and return their results.

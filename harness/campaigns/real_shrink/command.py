@@ -203,7 +203,10 @@ class _Repeats:
         """Run a scenario from its file, so that the search measures exactly what the user gets."""
         file = out.with_suffix(".toml")
         write_scenario(file, scenario)
-        return run(plan_run(read_scenario(file, {**self._client, "out": str(out), "no-keep-data": True}).spec))
+        typed = {**self._client, "out": str(out), "no-keep-data": True}
+        if (servers := scenario.spec.docker) and servers.debug_info:  # it depends on the machine, so no file has it
+            typed["debug-info"] = servers.debug_info
+        return run(plan_run(read_scenario(file, typed).spec))
 
     def _outcome_of(self, finished: Finished, length_s: float) -> Repeat:
         results = finished.results

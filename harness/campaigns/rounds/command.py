@@ -38,7 +38,7 @@ from quorumquake.reports.known import entries_of
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.rounds import RoundsSummary, rounds_text
 
-_MAY_CHANGE: Final = ("known", "subnet")  # with --resume; the rounds stay comparable
+_MAY_CHANGE: Final = ("known", "subnet", "debug-info")  # with --resume; the rounds stay comparable
 _UNKNOWN_ONE_IN: Final = 5  # rounds may be unknown in a valid search
 
 

@@ -116,17 +116,18 @@ def test_a_network_that_is_being_created_during_an_interruption_is_removed(engin
         time.sleep(0.3)
         there.append(name)
 
-    async def ensure_images(*_):
-        pass
+    async def nothing(*_):
+        return {}
 
-    monkeypatch.setattr(module, "ensure_images", ensure_images)
+    monkeypatch.setattr(module, "ensure_images", nothing)
+    monkeypatch.setattr(module.MemoryPlan, "prepare", nothing)
     monkeypatch.setattr(module, "create_network", create_network)
     monkeypatch.setattr(module, "remove_cluster", lambda _engine, name: there.remove(name))
     cluster = DockerCluster(engine, layout, "for a run")
 
     async def main():
         start = asyncio.create_task(cluster.start([]))
-        await asyncio.to_thread(begun.wait)
+        await asyncio.to_thread(begun.wait, 30)
         start.cancel()
         with pytest.raises(asyncio.CancelledError):
             await start

@@ -1,0 +1,34 @@
+"""``--debug-info`` depends on the machine: repeats inherit it, but it does not describe a test."""
+
+import pytest
+
+from quorumquake.harness.campaigns import compare
+from quorumquake.harness.campaigns.real_shrink.variants import options_in_docker
+from quorumquake.harness.config.given_options import docker_options, read_file
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.plan import spec_of
+from tests.support.forked import quorumquake
+
+
+def spec_with(**typed):
+    with without_engine(print):
+        return spec_of("bank", {"cluster": "docker", "seed": 1, "nemesis": (), "client": "client-go", **typed}, {})
+
+
+def test_repeats_inherit_it_and_runs_do_not_differ_by_it():
+    usual, forced = spec_with(), spec_with(**{"debug-info": "drop"})
+    assert options_in_docker(forced, None, {})["debug-info"] == "drop"
+    assert forced.command_line() == usual.command_line()
+    assert compare._other_options([usual], [forced]) == []
+
+
+def test_a_file_can_give_it(tmp_path):
+    (tmp_path / "options.toml").write_text('debug-info = "keep"')
+    assert docker_options(read_file(tmp_path / "options.toml", tmp_path)).debug_info == "keep"
+
+
+@pytest.mark.parametrize(("value", "named"), [("drop", "--cluster docker"), ("no", "keep")])
+def test_a_wrong_use_is_refused(tmp_path, value, named):
+    done = quorumquake("run", "bank", "--debug-info", value, cwd=tmp_path)
+    assert (done.returncode, named in done.stderr) == (ExitCode.USAGE, True)
