@@ -94,6 +94,9 @@ func isSilent(ctx context.Context) (*kvrpcpb.CommitResponse, error) {
 	return nil, ctx.Err()
 }
 
+// Tests change the routes while clients of earlier tests still dial, so the resolver must be there from the start.
+func init() { useRoutes([]string{"="}) }
+
 // beginAt begins a transaction of the real client-go, all of whose requests go to this store.
 func beginAt(t *testing.T, store tikvpb.TikvServer, flags int) *txn {
 	cluster, _ := startCluster(t, false)
@@ -110,7 +113,7 @@ func beginAt(t *testing.T, store tikvpb.TikvServer, flags int) *txn {
 		routes = append(routes, each.address+"="+listener.Addr().String())
 	}
 	useRoutes(routes)
-	t.Cleanup(func() { useRoutes([]string{"="}) })
+	t.Cleanup(func() { useRoutes(nil) })
 	began := newTxn(cluster.client)
 	cluster.open.Add(1)
 	began.turn.Lock()

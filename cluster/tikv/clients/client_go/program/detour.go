@@ -3,43 +3,51 @@ package main
 import (
 	"cmp"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc/resolver"
 )
 
 // useRoutes reads arguments of the form SERVER=PROXY, and lets all connections to these servers go through the proxy.
-// Call it before the first connection.
+// The first call with routes must precede the first connection. A later one replaces them for new connections.
 func useRoutes(routes []string) {
-	proxyOf := detours{}
+	proxyOf := map[string]string{}
 	for _, route := range routes {
 		server, proxy, _ := strings.Cut(route, "=")
 		proxyOf[server] = proxy
 	}
+	theDetours.proxyOf.Store(&proxyOf)
 	if len(routes) > 0 {
-		resolver.Register(proxyOf)
+		theDetours.registration.Do(func() { resolver.Register(&theDetours) })
 	}
 }
+
+var theDetours detours
 
 // detours has the address at which the proxy of the harness forwards to each store or member of PD.
 //
 // It replaces the resolver by which gRPC finds the addresses that client-go and PD's client dial. These clients see only
 // the true addresses, and under TLS gRPC checks a certificate against the name of the server, not that of the proxy.
-type detours map[string]string
+type detours struct {
+	proxyOf      atomic.Pointer[map[string]string]
+	registration sync.Once // gRPC reads its table of resolvers without a lock
+}
 
 // Scheme implements resolver.Builder.
-func (detours) Scheme() string { return "passthrough" }
+func (*detours) Scheme() string { return "passthrough" }
 
 // Build implements resolver.Builder.
-func (d detours) Build(
+func (d *detours) Build(
 	target resolver.Target, connection resolver.ClientConn, _ resolver.BuildOptions,
 ) (resolver.Resolver, error) {
-	address := cmp.Or(d[target.Endpoint()], target.Endpoint())
+	address := cmp.Or((*d.proxyOf.Load())[target.Endpoint()], target.Endpoint())
 	_ = connection.UpdateState(resolver.State{Addresses: []resolver.Address{{Addr: address}}}) // as gRPC's own does
 	return d, nil
 }
 
 // ResolveNow implements resolver.Resolver.
-func (detours) ResolveNow(resolver.ResolveNowOptions) {}
+func (*detours) ResolveNow(resolver.ResolveNowOptions) {}
 
 // Close implements resolver.Resolver.
-func (detours) Close() {}
+func (*detours) Close() {}

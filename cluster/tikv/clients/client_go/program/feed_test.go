@@ -21,7 +21,6 @@ import (
 	"github.com/tikv/pd/client/opt"
 	"github.com/tinylib/msgp/msgp"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/resolver"
 )
 
 const keyspacePrefix = "x\x00\x00\x07"
@@ -219,7 +218,7 @@ func TestTheFeedLooksUpTheRegionEachTime(t *testing.T) {
 }
 
 func TestTheFeedTakesDetours(t *testing.T) {
-	defer resolver.Register(resolver.Get("passthrough"))
+	defer useRoutes(nil)
 	f := startFakeFeed(t, false, resolvedBatch(7, 10))
 	f.leader = 1
 	useRoutes([]string{f.cluster.stores[1].address + "=" + f.cluster.stores[0].address})
