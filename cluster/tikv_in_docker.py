@@ -373,6 +373,8 @@ class DockerCluster(TikvCluster):
         if self.needs_relay and host.role == "tikv":
             add_proxy = partial(self.relay.add_store_proxy, host, [pd.address for pd in self.layout.pds])
         await host.create(CONFIG, config, disk_size(host.role, config), add_proxy)
+        for path, content in self.setup.files(host.role).items():
+            await host.write_file(path, content)
 
     async def _image_ids(self, tag: str = "") -> dict[str, str]:
         images = self.layout.images(tag).items()
