@@ -139,6 +139,7 @@ class FuzzResult(msgspec.Struct):
         errors: why programs did not run to their end, and how often.
         crashes: a sentence for each server that crashed. That ends the search.
         failure: any other reason why it ended early.
+        added_settings: this and the next two fields say how the servers' settings differ from the user's files.
     """
 
     cluster: str
@@ -162,6 +163,9 @@ class FuzzResult(msgspec.Struct):
     failure: str = ""
     interrupted: bool = False
     warnings: list[str] = []
+    added_settings: list[str] = []
+    overridden_settings: list[str] = []
+    overridden_pd_settings: list[str] = []
 
     def conclude(self, entries: Sequence[KnownAnomaly], *, client_ended: bool, crashes_differ: bool = False) -> None:
         """Apply the ``--known`` entries and ``--client-anomalies``, and set ``exit_code`` and ``headline``.

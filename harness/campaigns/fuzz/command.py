@@ -148,6 +148,7 @@ class _FuzzSession:
         """Start the cluster, repeat ``program`` or search if it is None, then save the logs and stop the cluster."""
         try:
             await self.cluster.start(self._interpreters.borders, say)
+            self._record_settings()
             await self._choose_steps(program)
             with self._stop.on_signals(), tempfile.TemporaryDirectory() as home:
                 set_hypothesis_home_dir(home)  # otherwise it leaves a folder in the current one
@@ -166,6 +167,12 @@ class _FuzzSession:
         finally:
             with self._stop.on_signals():
                 await self.cluster.stop()
+
+    def _record_settings(self) -> None:
+        described = self.cluster.describe()
+        self._result.added_settings = described.get("added_settings", [])
+        self._result.overridden_settings = described.get("overridden_settings", [])
+        self._result.overridden_pd_settings = described.get("overridden_pd_settings", [])
 
     async def _choose_steps(self, program: Program | None) -> None:
         api = PdApi(self.cluster.pd_addresses, access=self._access)
