@@ -230,7 +230,7 @@ def cut(line: str) -> str:
     """Shorten a line of a log for a message. The place of a panic remains, even after a long backtrace."""
     if len(line) <= _LENGTH:
         return line
-    place = line.rfind(" [location=")
+    place = max(line.rfind(" [location="), line.rfind(',"location":'))
     if 0 <= place <= _LENGTH:
         return line[: place + _LENGTH]
     return f"{line[:_LENGTH]} ..." + (line[place : place + _LENGTH] if place >= 0 else "")

@@ -49,7 +49,7 @@ _SHOWN: Final = 5  # lines of a log that names no cause
 _ALIKE: Final = 300  # characters; a longer message goes on with a dump of the server's state
 _GO: Final = ("panic: ", "fatal error: ", "SIG")
 _GO_PLACE: Final = re.compile(r"\s+(?!(?:\S*/)?runtime/)(\S+\.go:\d+)")  # not in Go's own runtime
-_LOCATION: Final = re.compile(r" \[location=[^]]+\]")
+_LOCATION: Final = re.compile(r' \[location=[^]]+\]|,"location":"[^"]+"')
 _FATAL: Final = re.compile(r'\[FATAL\]|"level":"(?:FATAL|fatal)"')
 _ROUTINE: Final = re.compile(r'(?:\[|"level":")(?:DEBUG|INFO|WARN)', re.IGNORECASE)
 _TRACE: Final = re.compile(r' \[(?:backtrace|stack)=|,"(?:backtrace|stack)":')

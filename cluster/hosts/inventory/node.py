@@ -31,7 +31,7 @@ _TIME: Final = re.compile(rb"^\d{4}-\d\d-\d\dT\S+ ", re.MULTILINE)
 FOUND_FOR: Final = ("pd", "tikv")  # the roles whose log files the harness finds by itself
 
 _IN_JOURNAL: Final = re.compile(r"(\d+\.\d+) \S+ \S+: (.*)")
-_OF_TIKV: Final = re.compile(r'(?:\[|\{"time":")(\d{4})/(\d\d)/(\d\d) ([\d:.]+) ([+-]\d\d:\d\d)')
+_OF_TIKV: Final = re.compile(r'(?:\[|\{(?:.*?,)??"time":")(\d{4})/(\d\d)/(\d\d) ([\d:.]+) ([+-]\d\d:\d\d)')
 
 
 class ProcessState(NamedTuple):

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from quorumquake.cluster.hosts.exits import explain_exit
+from quorumquake.cluster.hosts.inventory.node import merge_logs
 from quorumquake.cluster.tikv.readiness import TikvProfile
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.story.crash import _backtrace
@@ -40,3 +41,13 @@ def test_a_panic_is_a_crash_in_every_format(last, cause):
 @pytest.mark.parametrize("panic", [TIKV, PD])
 def test_the_story_has_the_backtrace_of_a_panic_in_json(panic):
     assert _backtrace(ServerExit(0, "n1", 1, "crash", [panic, INFO])) == ["0: a", "1: b"]
+
+
+def test_a_long_panic_in_json_keeps_its_location():
+    cause, lines = explain_exit(1, [TIKV.replace("0: a", "0: a" * 1000)], TikvProfile(None))
+    assert "c.rs:9" in ServerExit(0, "n1", 1, cause, lines).cause_line
+
+
+@pytest.mark.parametrize("text", [TIKV, PD, line(time=TIME, level="INFO")])
+def test_a_line_of_json_in_a_file_keeps_its_time(text):
+    assert merge_logs([text], now=0).startswith(b"2026-08-22T10:00:02+00:00 ")
