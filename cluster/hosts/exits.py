@@ -172,8 +172,8 @@ class ExitFinder:
         if not ordered or code not in _ORDERED:
             log = self._log(event)
             cause, lines = explain_exit(code, log, self._profile)
-            is_oom = code == KILLED and event.is_oom()
-            ended = ServerExit(at, node, code, "other" if is_oom else cause, lines, out_of_memory=is_oom)
+            is_oom = code == KILLED and cause != "crash" and event.is_oom()  # a panic before the kill still counts
+            ended = ServerExit(at, node, code, cause, lines, out_of_memory=is_oom)
             had_served = self.has_served(node) and self._last_service[node] <= at  # a later one is of its next start
             if (had_served or self._profile.has_served(log)) and not self._profile.gave_up(log):
                 if not ordered or cause == "crash":

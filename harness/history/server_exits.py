@@ -77,7 +77,7 @@ class ServerExit(msgspec.Struct):
         failed_starts: how often the server gave up in a row while it started, the first time at ``time``. The harness
             then starts it again. 0: it had served before it ended.
         last_attempt: when the last of these starts began, like ``time``; None if that is not known.
-        out_of_memory: whether the kernel killed it for lack of memory. The cause is then ``other``.
+        out_of_memory: whether the kernel killed it for lack of memory, without a panic before.
     """
 
     time: int

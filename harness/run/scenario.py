@@ -41,6 +41,7 @@ _NOT_IN_FILE: Final = (
     "nemesis-interval",
     "lease-step",
     "out",
+    "debug-info",
     "mapping",
     "known",
     "hosts",

@@ -8,6 +8,8 @@ from quorumquake.harness.config.given_options import docker_options, read_file
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import spec_of
+from quorumquake.harness.run.scenario import scenario_of, scenario_text
+from quorumquake.nemesis.schedule import Schedule
 from tests.support.forked import quorumquake
 
 
@@ -20,6 +22,7 @@ def test_repeats_inherit_it_and_runs_do_not_differ_by_it():
     usual, forced = spec_with(), spec_with(**{"debug-info": "drop"})
     assert options_in_docker(forced, None, {})["debug-info"] == "drop"
     assert forced.command_line() == usual.command_line()
+    assert "debug-info" not in scenario_text(scenario_of(forced, Schedule(())))
     assert compare._other_options([usual], [forced]) == []
 
 

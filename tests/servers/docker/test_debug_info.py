@@ -133,7 +133,7 @@ def test_a_run_uses_a_derived_image_and_names_the_original(image_of, shell, engi
     refused = shell.run(*run, "--debug-info", "keep")
     assert (refused.returncode, "--debug-info drop" in " ".join(refused.stderr.split())) == (ExitCode.ENVIRONMENT, True)
 
-    done = shell.run_with_retries(*run, "--time-limit", "2")
+    done = shell.run_with_retries(*run, "--time-limit", "10")
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
     assert done.stderr.count(f"{image} without debug information") == 1
     described = json.loads(shell.newest().spec.read_text())["description"]

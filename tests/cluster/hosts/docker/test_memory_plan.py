@@ -151,7 +151,12 @@ def test_an_exit_is_blamed_on_memory_only_if_the_engine_says_so(events, code, is
 
 
 def test_a_kill_for_memory_is_no_crash_and_our_kill_is_not_for_memory():
-    exits = exits_after({99: "oom"}, log=b"fatal error: something\n")
+    exits = exits_after({99: "oom"}, log=b"the last line\n")
     verdict = ServerExits(exits).check(History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder()), None)
     assert (verdict.valid, verdict.anomalies, "lack of memory" in verdict.note) == ("unknown", [], True)
     assert exits_after({99: "oom"}, is_ordered=True) == []
+
+
+def test_a_panic_before_a_kill_for_memory_stays_a_crash():
+    (ended,) = exits_after({99: "oom"}, log=b"panic: planted\n")
+    assert (ended.cause, ended.out_of_memory) == ("crash", False)
