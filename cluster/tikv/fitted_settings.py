@@ -123,6 +123,12 @@ RULES: Final = (
     Rule(_OUR_NODES, _only("new"), pd=("initial-cluster-state",)),
     Rule(_OUR_NODES, _only("auto", "none"), pd=("pd-server.dashboard-address",)),
     Rule(
+        "a test cluster must not send its metrics to the services of another deployment",
+        _only(),
+        tikv=("resource-metering.receiver-address",),
+        pd=("metric.address", "pd-server.metric-storage"),
+    ),
+    Rule(
         "a cluster in Docker runs without TLS",
         _only(),
         tikv=(
