@@ -22,7 +22,7 @@ from quorumquake.harness.core.errors import ExitCode, describe, without_commands
 from quorumquake.harness.system.signals import handle_signals
 
 _OUTPUT_TIMEOUT_S: Final = 5  # how long the output may take after SIGTERM
-_GC_THRESHOLD: Final = 100_000  # new objects between two garbage collections; imports create many, but no garbage
+_GC_THRESHOLD: Final = 10_000  # new objects between two garbage collections; imports create many, but no garbage
 
 
 def main() -> int:
@@ -32,6 +32,7 @@ def main() -> int:
         streams = _replace_standard_streams()
         warnings.showwarning = functools.partial(_show_warning, warnings.showwarning)
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # like Ctrl-C
+        gc.set_threshold(_GC_THRESHOLD)
         if sys.argv[1:2] == ["check"]:
             _prepare_check()
         code = guarded(_run)
@@ -49,12 +50,12 @@ def main() -> int:
 
 
 def _prepare_check() -> None:
-    """Make ``check`` start faster: limit OpenBLAS to one thread, and collect garbage less often.
+    """Make ``check`` start faster: limit OpenBLAS to one thread, and collect garbage even less often.
 
     Other commands do not get this, because the user's programs that they start would inherit the variable.
     """
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # no checker uses BLAS, whose idle threads spin on each core
-    gc.set_threshold(_GC_THRESHOLD)
+    gc.set_threshold(10 * _GC_THRESHOLD)
 
 
 def _run() -> ExitCode:

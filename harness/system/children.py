@@ -19,7 +19,8 @@ from pathlib import Path
 from typing import Any, Final
 
 _PROGRAM: Final = """\
-import json, sys
+import gc, json, sys
+gc.set_threshold(10_000)  # as in a command: imports create many objects, but no garbage
 sys.path[:], module, function, fd, arguments = json.loads(sys.argv[1])
 import importlib, socket
 connection = socket.socket(fileno=fd)

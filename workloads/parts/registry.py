@@ -9,6 +9,7 @@ A name is one of these:
 
 from __future__ import annotations
 
+import functools
 import importlib
 import os
 import pkgutil
@@ -189,8 +190,10 @@ class _Workloads(Mapping[str, type[Workload]]):
 WORKLOADS: Final[Mapping[str, type[Workload]]] = _Workloads()
 
 
-def _module_names() -> list[str]:
-    return [module.name.replace("_", "-") for module in pkgutil.iter_modules(workloads.__path__) if not module.ispkg]
+@functools.cache
+def _module_names() -> tuple[str, ...]:
+    modules = pkgutil.iter_modules(workloads.__path__)
+    return tuple(module.name.replace("_", "-") for module in modules if not module.ispkg)
 
 
 def _built_in(name: str) -> type[Workload] | None:
