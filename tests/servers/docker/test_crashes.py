@@ -10,7 +10,8 @@ import pytest
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_PART
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.core.errors import ExitCode
-from tests.support.docker.shell import SMALL, SMALLEST, SUBNET
+from quorumquake.harness.history.server_exits import read_exits
+from tests.support.docker.shell import SMALL, SMALLEST, SUBNET, wait_until
 
 pytestmark = pytest.mark.long
 
@@ -19,6 +20,22 @@ def server(engine, cluster, node):
     labels = [f"{CLUSTER}={cluster}", f"{PART}={SERVER_PART}", f"{NODE}={node}"]
     (found,) = engine.containers.list(filters={"label": labels})
     return found
+
+
+def crash_and_wait_for_restart(container, signal, harness):
+    def started_at():
+        container.reload()
+        return container.attrs["State"]["StartedAt"]
+
+    before = started_at()
+    container.kill(signal)
+    wait_until(lambda: started_at() != before, harness)
+
+
+def known(*texts):
+    """A known file that accepts the crashes with these texts."""
+    entry = 'anomaly = "server-crash"\nlink = "https://github.com/tikv/tikv/issues/12345"\nuntil = 2099-12-31\n'
+    return "".join(f'[[known]]\ntext = "{text}"\n{entry}' for text in texts)
 
 
 def wait_for_operations(folder):
@@ -32,33 +49,36 @@ def wait_for_operations(folder):
     pytest.fail("the run records nothing")
 
 
-@pytest.mark.parametrize(
-    ("signal", "code", "verdict"),
-    [
-        ("SIGKILL", ExitCode.UNKNOWN, "kv2 ended, although no fault had stopped it, at"),
-        ("SIGSEGV", ExitCode.ANOMALY, "Anomaly found on a cluster in Docker: server crashed"),
-    ],
-)
-def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine, signal, code, verdict):
-    again = signal == "SIGSEGV"
+def said(output):
+    return " ".join(output.split())
+
+
+def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine):
     options = ("--cluster", "docker", "--nemesis", "none", "--time-limit", "20", "--client-anomalies", "ignore")
     run = shell.start("run", "set", *options, *SMALLEST, *shell.images)
     wait_for_operations(shell.folder)
     (cluster,) = shell.clusters()
-    container = server(docker_engine, cluster, "kv2")
-    container.kill(signal)
-    if again:
-        container.wait()
-        container.start()  # before the harness looks
+    crashing = server(docker_engine, cluster, "kv2")
+    crashing.kill("SIGSEGV")
+    crashing.wait()
+    crashing.start()  # before the harness looks
+    server(docker_engine, cluster, "kv3").kill("SIGKILL")
     out, err = run.communicate(timeout=300)
-    assert run.returncode == code, out + err
-    assert verdict in " ".join(out.split())
-    assert ("down until the end" in " ".join(out.split())) != again
-    assert "kv2 " in err  # reported during the run
-    assert ("SIGSEGV" in err) == (signal == "SIGSEGV")  # with the reason in its log
+    assert run.returncode == ExitCode.ANOMALY, out + err
+    assert all(words in err for words in ("kv2 ", "kv3 ", "SIGSEGV"))  # reported during the run, with the reason
+    exits = {each.node: (each.cause, each.restarted is None) for each in read_exits(shell.newest().exits)}
+    assert exits == {"kv2": ("crash", False), "kv3": ("other", True)}
+
     checked = shell.run("check", str(shell.newest().path))  # later, without the cluster
-    assert checked.returncode == code
-    assert verdict in " ".join(checked.stdout.split())
+    assert checked.returncode == ExitCode.ANOMALY
+    for output in (out, checked.stdout):
+        assert "Anomaly found on a cluster in Docker: server crashed" in said(output)
+
+    (shell.folder / "known.toml").write_text(known("SIGSEGV: segmentation violation"))
+    killed = shell.run("check", str(shell.newest().path), "--known", "known.toml")  # only the other exit remains
+    assert killed.returncode == ExitCode.UNKNOWN, killed.stdout
+    assert "kv3 ended, although no fault had stopped it, at" in said(killed.stdout)
+    assert "down until the end" in said(killed.stdout)
 
 
 def test_a_run_whose_only_store_crashed_for_good_gives_up_its_final_reads(shell, docker_engine):
@@ -90,35 +110,27 @@ subnet = "{SUBNET}"
 rate = 40
 concurrency = 6
 """
-KNOWN = """
-[[known]]
-anomaly = "server-crash"
-text = "SIGSEGV: segmentation violation"
-link = "https://github.com/tikv/tikv/issues/12345"
-until = 2099-12-31
-"""
 
 
-@pytest.mark.parametrize(
-    ("crashes", "code"),
-    [({"kv2": "SIGSEGV"}, ExitCode.VALID), ({"kv2": "SIGSEGV", "kv1": "SIGABRT"}, ExitCode.ANOMALY)],
-)
-def test_a_gate_with_a_known_panic_is_green_and_with_another_one_red(shell, docker_engine, crashes, code):
+def test_a_gate_with_a_known_panic_and_another_one_is_red_only_for_the_other(shell, docker_engine):
     images = dict(zip(("pd-image", "kv-image", "version"), shell.images[1::2], strict=True))
     (shell.folder / "gate.toml").write_text(GATE + "".join(f'{name} = "{value}"\n' for name, value in images.items()))
-    (shell.folder / "known.toml").write_text(KNOWN)
+    (shell.folder / "known.toml").write_text(known("SIGSEGV: segmentation violation"))
     gate = shell.start("gate", "gate.toml")
     wait_for_operations(shell.folder)
     (cluster,) = shell.clusters()
-    for node, signal in crashes.items():
-        server(docker_engine, cluster, node).kill(signal)
-        time.sleep(5)  # the harness starts it again
+    for node, signal in (("kv2", "SIGSEGV"), ("kv1", "SIGABRT")):
+        crash_and_wait_for_restart(server(docker_engine, cluster, node), signal, gate)
     out, err = gate.communicate(timeout=300)
-    assert gate.returncode == code, out + err
-    assert "known: tikv#12345 (server-crash): 1 anomaly, accepted until 2099-12-31" in " ".join(out.split())
-    assert ("SIGABRT" in out) == (code == ExitCode.ANOMALY)
+    assert gate.returncode == ExitCode.ANOMALY, out + err
+    assert "known: tikv#12345 (server-crash): 1 anomaly, accepted until 2099-12-31" in said(out)
+    assert "SIGABRT" in out
     checked = shell.run("check", str(shell.newest().path))  # the run folder has the entries
-    assert checked.returncode == code
+    assert checked.returncode == ExitCode.ANOMALY
+    assert "known: tikv#12345 (server-crash): 1 anomaly" in said(checked.stdout)
+    (shell.folder / "both.toml").write_text(known("SIGSEGV: segmentation violation", "SIGABRT"))
+    accepted = shell.run("check", str(shell.newest().path), "--known", "both.toml")
+    assert accepted.returncode == ExitCode.VALID, accepted.stdout
 
 
 def test_a_store_that_gives_up_while_it_starts_is_started_again(shell):
