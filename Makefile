@@ -20,7 +20,7 @@ MAKEFLAGS += --no-print-directory
 help:
 	@echo "make demo       set up, then test a simulated cluster under all faults"
 	@echo "make test       set up, then lint, types, import order and the quick tests"
-	@echo "make test-long  the longer tests: many seeds, Docker, Go, Chromium"
+	@echo "make test-long  the longer tests: many seeds, real servers, Docker, Go"
 	@echo "make test-beds  those that need a special bed; BED=NAME chooses one"
 	@echo "make test-real  trials on PD and TiKV in Docker; VERSION=TAG chooses the release"
 	@echo "make scripts    lint and types of the report's scripts; part of test-long"
@@ -86,13 +86,13 @@ test-long: $(READY)
 
 # These mostly wait, so there are more of them than cores. The others take the CPU time that they leave.
 long-servers: $(READY)
-	$(LONG) -n 4 --dist loadgroup -m 'servers and not testbed'
+	$(LONG) -n 5 --dist loadgroup -m 'servers and not testbed'
 
 long-others: $(READY)
 	nice -n 5 $(LONG) $(BY_FILE) -m '(long or hypothesis) and not servers'
 
 # tests/support/beds.py says which tests belong to each bed. `pythons` is `make sample` in other environments.
-BEDS := compose kubernetes pythons qemu remote-docker rust sql ssh
+BEDS := chromium compose dask kubernetes pythons qemu remote-docker rust sql ssh wheel
 .PHONY: beds-servers beds-pythons
 
 test-beds: $(READY)

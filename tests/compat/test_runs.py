@@ -10,6 +10,7 @@ from tests.compat.conftest import HERE, call
 
 RUNS = sorted(str(path.parent.relative_to(HERE)) for path in HERE.glob("runs/*/*/*/spec.json"))
 OLD = [run for run in RUNS if run.split("/")[1] in ("5c397c9", "1e0c9c4")]
+WITH_FIGURES = set({run.split("/")[1]: run for run in RUNS}.values())  # they are slow, so one run of each version
 WITHOUT_NOTE = ("tso", "a653719", "fc6b3d7", "c967d5a", "dea329fd", "61a251f0")  # a check needs nothing more
 
 
@@ -22,6 +23,12 @@ def keys_of(value, path=""):
     return {path}.union(*(keys_of(each, f"{path}.{name}") for name, each in value.items()))
 
 
+def marks_of(run):
+    if run in WITH_FIGURES:
+        return [pytest.mark.long, pytest.mark.figures]
+    return [] if run.endswith("-seed1") else [pytest.mark.long]
+
+
 def is_simulated(run):
     return json.loads((HERE / run / "spec.json").read_text())["cluster"] == "sim"
 
@@ -31,10 +38,7 @@ def names_of(results):
 
 
 @pytest.mark.usefixtures("at_home")
-@pytest.mark.parametrize(
-    "run", [pytest.param(run, marks=() if run.endswith("-seed1") else pytest.mark.long) for run in RUNS]
-)
-@pytest.mark.figures
+@pytest.mark.parametrize("run", [pytest.param(run, marks=marks_of(run)) for run in RUNS])
 def test_a_run_folder_opens_whole(run, files):
     folder = files / run
     before = json.loads((folder / "results.json").read_text())

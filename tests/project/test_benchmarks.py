@@ -23,7 +23,6 @@ SMALL = {
     "bench_reading": ["200"],
     "bench_recorder": ["200"],
     "bench_registers": ["200:5:4"],
-    "bench_report": ["200", "bank-16"],
     "bench_simulation": ["--run", "all faults, 75 op/s", "--time-limit", "2", "1"],
     "bench_streaming": ["500"],
     "bench_transactions": ["200"],
@@ -35,12 +34,12 @@ SMALL = {
     ("name", "arguments"),
     [
         *SMALL.items(),
+        pytest.param("bench_report", ["200", "bank-16"], marks=pytest.mark.figures),
         ("bench_registers", ["--stale", "200:1:4"]),
         ("bench_registers", ["--repeated", "200:1:4"]),
         ("bench_transactions", ["--invalid", "200"]),
     ],
 )
-@pytest.mark.figures
 def test_a_benchmark_gets_the_right_verdict(name, arguments):
     command = [sys.executable, str(BENCHMARKS / f"{name}.py"), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -90,4 +89,4 @@ def test_a_run_that_is_unknown_fails_the_benchmark(benchmark_module):
 
 
 def test_no_benchmark_is_left_out():
-    assert {path.stem for path in BENCHMARKS.glob("bench_*.py")} == SMALL.keys() | NEEDS_A_CLUSTER
+    assert {path.stem for path in BENCHMARKS.glob("bench_*.py")} == {*SMALL, "bench_report", *NEEDS_A_CLUSTER}

@@ -7,7 +7,6 @@ import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from scipy.stats import mannwhitneyu
 
 from quorumquake.reports.change import is_more_frequent, measure_change, seeds_needed
 
@@ -31,8 +30,11 @@ def test_equal_releases_rarely_differ(first, second, error):
     assert sum(found) <= error * len(found)
 
 
+@pytest.mark.long
 @given(st.integers(4, 9), st.integers(4, 9), st.integers(0, 2**32), st.sampled_from([1.0, 1.5, 4.0]))
 def test_the_interval_agrees_with_the_test_of_mann_and_whitney(runs_a, runs_b, seed, factor):
+    from scipy.stats import mannwhitneyu  # slow to import, and each worker of pytest imports this file
+
     random = np.random.default_rng(seed)
     a, b = random.lognormal(size=runs_a), random.lognormal(size=runs_b) * factor
     assert differs([(a, b)], 0.05) == (mannwhitneyu(a, b, method="exact").pvalue <= 0.05)

@@ -24,7 +24,7 @@ from tests.reports.test_html_in_chromium import hostile_page
 from tests.support.needs import need_program
 from tests.support.request_traces import write_trace
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("chromium")]
+pytestmark = pytest.mark.xdist_group("chromium")
 
 KEY = "</script><img src=x onerror=alert(1)>&a=#%"
 NODE = '"><svg onload=alert(2)>'

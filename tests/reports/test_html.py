@@ -202,6 +202,7 @@ def test_the_page_stays_small_for_a_long_history(monkeypatch: pytest.MonkeyPatch
     assert len(page.encode()) < MEGABYTE
 
 
+@pytest.mark.long
 def test_further_processes_write_the_same_page(bank_history: History, monkeypatch: pytest.MonkeyPatch) -> None:
     alone = made.page(made.results(), bank_history)
     for module in ("html", "explorer.payload"):

@@ -28,7 +28,6 @@ from quorumquake.reports.node_logs import NodeLogs
 from tests.reports import made
 from tests.support.needs import need_program
 
-pytestmark = pytest.mark.long
 FLAGS = (
     "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-dev-shm-usage",
     "--disable-background-networking", "--disable-component-update", "--disable-sync", "--hide-scrollbars",

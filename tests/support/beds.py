@@ -15,15 +15,18 @@ class Members(NamedTuple):
 
 
 BEDS = {
+    "chromium": Members(paths=("tests/reports/test_explorer_in_chromium.py", "tests/reports/test_html_in_chromium.py")),
     "compose": Members(paths=("tests/servers/hosts/test_in_compose.py",)),
+    "dask": Members(),
     "kubernetes": Members(paths=("tests/servers/kubernetes/",)),
     "qemu": Members(paths=("tests/servers/kernel/",)),
     "remote-docker": Members(fixtures=("docker_host",)),
     "rust": Members(),
     "sql": Members(fixtures=("sql_server", "postgresql", "mariadb")),
     "ssh": Members(fixtures=("bed",)),
+    "wheel": Members(fixtures=("installed", "fresh_environment")),
 }
-RUST, SQL = (pytest.mark.testbed(name=name) for name in ("rust", "sql"))
+DASK, RUST, SQL = (pytest.mark.testbed(name=name) for name in ("dask", "rust", "sql"))
 
 _running: list[pytest.Item] = []
 

@@ -6,6 +6,8 @@ import sys
 import time
 from contextlib import contextmanager
 
+from tests.support.beds import require_bed
+
 
 def free_port():
     with socket.socket() as server:
@@ -21,6 +23,7 @@ def listens(host, port):
 @contextmanager
 def dask_cluster(folder):
     """Provide the address of the scheduler, and the processes of the scheduler and the workers."""
+    require_bed("dask")
     address = f"tcp://127.0.0.1:{free_port()}"
     dask = [sys.executable, "-m", "dask"]
     host, port = address.removeprefix("tcp://").split(":")

@@ -24,6 +24,8 @@ _SERVER.set_forkserver_preload(
         "scipy.sparse.csgraph",
         "quorumquake.harness.cli.parser",
         "quorumquake.harness.cli.commands",
+        "quorumquake.cluster.tikv_in_docker",
+        "tests.support.compiled_templates",
     ]
 )
 

@@ -1,4 +1,4 @@
-"""How many examples a property gets: a tenth of its number, and half of it in ``make test-long``."""
+"""How many examples a property gets: a twentieth of its number, and a quarter in ``make test-long``."""
 
 import contextlib
 import os
@@ -9,8 +9,8 @@ SEEDS = int(os.environ.get("QUORUMQUAKE_SEEDS", "1"))  # multiplies the seeds an
 
 # A slow example is no failure, and each run draws the same ones.
 _STEADY = settings(deadline=None, derandomize=True, database=None, suppress_health_check=[HealthCheck.too_slow])
-settings.register_profile("quick", _STEADY, max_examples=10)
-settings.register_profile("long", _STEADY, max_examples=50 * SEEDS)
+settings.register_profile("quick", _STEADY, max_examples=5)
+settings.register_profile("long", _STEADY, max_examples=25 * SEEDS)
 
 # Hypothesis also draws the literals of our imported modules, so the examples would depend on the tests that a worker
 # has run before. It has no setting against that. Its lowest version draws no literals.

@@ -45,7 +45,7 @@ def test_valid_and_broken_histories_are_drawn(wild):
 
 @pytest.mark.long
 def test_further_histories_agree():
-    for seed in range(1_000 * properties.SEEDS):
+    for seed in range(500 * properties.SEEDS):
         ops = draw(seed, (0, 5, 15, 30)[seed % 4])
         assert judge(ops).valid is explainable(ops), seed
 

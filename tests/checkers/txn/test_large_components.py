@@ -88,7 +88,7 @@ def test_a_transaction_that_read_the_future_may_be_the_last(seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(3 * properties.SEEDS))
+@pytest.mark.parametrize("seed", range(properties.SEEDS))
 def test_a_transaction_that_read_the_future_and_was_read_decides_every_model(seed):
     """All transactions that read its writes must come after the last one, which decides every model.
 

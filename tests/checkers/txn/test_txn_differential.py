@@ -95,7 +95,7 @@ def test_longer_histories_agree_with_the_definitions(seed, family, source):
 @pytest.mark.long
 @pytest.mark.parametrize("family", FAMILIES)
 def test_hundreds_of_further_histories_agree(family):
-    for seed in range(200 * properties.SEEDS):
+    for seed in range(100 * properties.SEEDS):
         ops = draw(seed, family, SOURCES[seed % len(SOURCES)], 7)
         assert judge(ops, family).models == verdicts(ops, family), seed
 

@@ -346,6 +346,7 @@ def test_the_memory_of_a_killed_process_is_gone(child):
 
 
 @pytest.mark.usefixtures("_clocks_work")
+@pytest.mark.long
 def test_the_process_may_be_killed_during_a_change():
     chance = random.Random(5)
     for _ in range(12):

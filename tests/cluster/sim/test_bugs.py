@@ -22,6 +22,7 @@ FOUND_BUGS = (SCENARIOS / "README.md").read_text()
 AT_ONCE = """skip-write-conflict drop-secondary conflict-with-itself committed-twice locked-after-commit read-skips-lock
     commit-reported-failed async-lock-skipped old-read-index lease-after-merge read-after-split read-from-destroyed"""
 TOO_SHORT_FOR_FEED = "the change feed did not advance before the main phase ended"
+SLOW = {"async-locks-stay"}  # even its shortest run
 SHORTER = {
     **{bug: {"time_limit": 4} for bug in AT_ONCE.split()},
     "read-index-skips-locks": {"time_limit": 8},
@@ -58,7 +59,7 @@ def test_the_table_of_selftest_has_every_bug():
     assert re.findall(r"^\| `([\w-]+)` \|", FOUND_BUGS, flags=re.MULTILINE) == list(BUGS)
 
 
-@pytest.mark.parametrize("bug", BUGS)
+@pytest.mark.parametrize("bug", [pytest.param(bug, marks=[pytest.mark.long] * (bug in SLOW)) for bug in BUGS])
 def test_the_shortest_run_shows_the_bug(bug):
     scenario = read_scenario(SCENARIOS / f"{bug}.toml", {})
     results, _ = simulate_and_judge(scenario.spec)
@@ -104,7 +105,7 @@ def test_a_sound_cluster_survives_the_bad_luck_that_some_bugs_need(judged, workl
 
 @pytest.mark.long
 def test_stale_lease_causes_stale_reads_beyond_the_assumptions(judged):
-    for seed in range(2):
+    for seed in range(properties.SEEDS):
         results, _ = judged(workload="register", nemesis="stale-lease", seed=seed)
         assert "stale-read" in names_of(results)
         assert (results.exceeds_assumptions, results.exit_code) == (True, 1)
@@ -112,7 +113,7 @@ def test_stale_lease_causes_stale_reads_beyond_the_assumptions(judged):
 
 @pytest.mark.long
 def test_without_the_clock_step_the_scenario_is_valid(judged):
-    for seed in range(2):
+    for seed in range(properties.SEEDS):
         results, history = judged(workload="register", nemesis="stale-lease", lease_step="1ms", seed=seed)
         assert results.valid is True
         starts = [op for op in history.nemesis_ops() if op.f == "start-stale-lease"]

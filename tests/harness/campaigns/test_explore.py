@@ -11,6 +11,7 @@ import time
 
 import pytest
 
+from tests.support.beds import DASK
 from tests.support.dask_cluster import dask_cluster, free_port
 from tests.support.forked import quorumquake
 
@@ -68,7 +69,7 @@ def begin(folder, *options):
     return running
 
 
-@pytest.mark.long
+@DASK
 def test_a_dask_cluster_finds_the_same_although_a_worker_dies(tmp_path, scheduler):
     address, (_, worker, *_) = scheduler
     options = ["--seed", "2", "--runs", "12"]
@@ -85,7 +86,7 @@ def test_a_dask_cluster_finds_the_same_although_a_worker_dies(tmp_path, schedule
     assert (running.returncode, json.loads(output)) == explore(tmp_path, *options)[:2]
 
 
-@pytest.mark.long
+@DASK
 def test_a_scheduler_that_disappears(tmp_path, scheduler):
     address, (process, *_) = scheduler
     running = begin(tmp_path, "--scheduler", address)
@@ -97,7 +98,7 @@ def test_a_scheduler_that_disappears(tmp_path, scheduler):
     assert json.loads(output)["runs"]
 
 
-@pytest.mark.long
+@DASK
 def test_ctrl_c_ends_a_search_on_a_dask_cluster(tmp_path, scheduler):
     address, _ = scheduler
     running = begin(tmp_path, "--scheduler", address)

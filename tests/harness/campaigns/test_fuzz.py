@@ -55,6 +55,7 @@ def test_a_cluster_of_others_is_not_changed_or_read_beyond_our_prefix():
     assert left_out(["9.0.0"], own_cluster=True) == {}
 
 
+@pytest.mark.long
 def test_a_seed_draws_the_same_programs_without_what_is_left_out():
     lacking = [*left_out([""], own_cluster=False), *FAULTS]
     programs = draw_programs(1, 15, lacking)

@@ -88,6 +88,7 @@ def double(number):
     return 2 * number
 
 
+@pytest.mark.long
 def test_a_worker_that_is_killed_costs_only_its_own_task():
     with processes(simulated=True) as executor:
         futures = [executor.submit(double, number) for number in range(9)]

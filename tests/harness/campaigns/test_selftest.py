@@ -13,13 +13,15 @@ from quorumquake.harness.campaigns.selftest import selftest
 from quorumquake.harness.campaigns.soak import soak
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.reports.selftest import PlantedBugRow
 
 
-@pytest.mark.long  # it shrinks three runs
+@pytest.mark.long
 def test_selftest_updates_the_rows_of_the_bugs_that_it_tested(tmp_path, capsys, monkeypatch):
     table = tmp_path / "table.md"
     assert selftest(["conflict-with-itself"], None, tmp_path, table) == ExitCode.VALID
     monkeypatch.setattr(selftesting, "processes", lambda **_: ThreadPoolExecutor(1))  # which begins at once
+    monkeypatch.setattr(selftesting, "find", lambda name: (PlantedBugRow(name, "", "", "", "G1a", runs=1), None))
     table.write_text("# Bugs\n\n" + table.read_text().replace("`G1a`", "not found"))
     assert selftest(["old-primary-asked"], "json", None, table) == ExitCode.VALID
     assert "not found" in table.read_text()

@@ -65,6 +65,7 @@ def damages(spec):
             yield name, value, damaged
 
 
+@pytest.mark.long
 def test_a_damaged_spec_is_a_usage_error_with_one_sentence(folder, capsys):
     def judge():
         judge_run(folder)

@@ -175,7 +175,7 @@ class Logging(SimCluster):
 @pytest.mark.long
 @pytest.mark.parametrize("full", [False, True])
 def test_a_real_cluster_leaves_logs_and_the_wall_clock(tmp_path, full):
-    plan = planned(4, nemesis="none")
+    plan = planned(4, nemesis="none", rate=2)
     plan.cluster = Logging(Streams(4), full=full)
     before = time.time_ns()
     folder = carried_out(tmp_path, plan)

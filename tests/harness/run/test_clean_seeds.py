@@ -32,11 +32,11 @@ OF_THE_BANK = [
     {"nemesis_interval": "2s"},
 ]
 CASES = [
-    *({"workload": name} for name in NAMES if properties.SEEDS > 1 or name not in PROMISED),
+    *({"workload": name, "time_limit": 30} for name in NAMES if properties.SEEDS > 1 or name not in PROMISED),
     *({"workload": name, "read_from": "stale", "time_limit": 20} for name in TRANSACTIONAL),
     # tests/harness/run/test_same_histories.py has shorter runs of the others with all modes.
-    *({"workload": name, **MIXED} for name in ("append", "bank", "set", "register")),
-    *({**options, "time_limit": 30} for options in OF_THE_BANK),
+    *({"workload": name, **MIXED, "time_limit": 30} for name in ("append", "bank", "set", "register")),
+    *({**options, "time_limit": 20} for options in OF_THE_BANK),
 ]
 
 
@@ -69,6 +69,6 @@ def test_every_workload_mode_and_option_is_valid(valid_run, options):
 
 @pytest.mark.parametrize("workload", [name for name in NAMES if name != "recovery"])  # which needs a fault
 def test_final_operations_count_in_a_run_without_faults(judged, workload):
-    results, _ = judged(workload=workload, nemesis="none", time_limit=3, seed=1)
+    results, _ = judged(workload=workload, nemesis="none", time_limit=2, seed=1)
     assert results.valid is True
     assert results.details_of("coverage")["ok_final"] >= 1

@@ -8,17 +8,17 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from distributed import Client
 
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_PART
 from quorumquake.harness.campaigns.rounds.tally import TALLY, read_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.run.scenario import read_scenario
+from tests.support.beds import DASK
 from tests.support.dask_cluster import dask_cluster
 from tests.support.docker.shell import SMALLEST, wait_until
 
-pytestmark = pytest.mark.long
+pytestmark = DASK
 
 # The stand-in has no other ways to commit and to read, and one store has no elections.
 FIXED = ("--commit", "two-phase", "--read-from", "leader", "--locks", "optimistic", "--kv", "1", *SMALLEST)
@@ -35,6 +35,7 @@ def test_a_crash_on_a_worker_is_kept_after_ctrl_c_and_does_not_spoil_the_next_ro
     shell, docker_engine, scratch, monkeypatch
 ):
     """The first round lasts until the test interrupts it, so the speed of the machine does not matter."""
+    from distributed import Client  # slow to import, and each worker of pytest imports this file
 
     def recorded(name):
         return list(scratch.glob(f"round*/set/*-seed*/{name}"))

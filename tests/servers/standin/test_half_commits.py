@@ -67,7 +67,7 @@ def quorumquake(*words: str) -> tuple[int, dict]:
 
 
 def bank(url: str, out: Path, *more: str) -> tuple[int, dict]:
-    words = ["run", "bank", "--cluster", url, "--nemesis", "none", "--time-limit", "8", "--rate", "100"]
+    words = ["run", "bank", "--cluster", url, "--nemesis", "none", "--time-limit", "8", "--rate", "60"]
     return quorumquake(*words, "--client", "tikv-client", "--out", str(out), *more)
 
 
@@ -124,7 +124,7 @@ def test_without_dropped_mutations_the_run_is_valid(fake_cluster, tmp_path):
 
 @pytest.mark.parametrize("workload", ["append", "set", "register"])
 def test_other_workloads_blame_the_client_for_dropped_writes(workload, fake_cluster, tmp_path):
-    run = ["run", workload, "--client", "tikv-client", "--nemesis", "none", "--time-limit", "8", "--rate", "100"]
+    run = ["run", workload, "--client", "tikv-client", "--nemesis", "none", "--time-limit", "8", "--rate", "60"]
     run += ["--out", str(tmp_path)]
     code, summary = quorumquake(*run, "--cluster", fake_cluster(*DROPS), "--readback", "1")
     assert code == 3, summary

@@ -28,7 +28,7 @@ POSSIBLE = [name for name, each in WORKLOADS.items() if not why_unsupported(each
     ],
 )
 def test_every_workload_is_valid_on_the_stand_in(workload, client, standin, tmp_path):
-    words = ["run", workload, "--cluster", standin.url, "--client", client, "--time-limit", "10"]
+    words = ["run", workload, "--cluster", standin.url, "--client", client, "--time-limit", "10", "--rate", "30"]
     ran = quorumquake(*words, "--out", str(tmp_path), "--format", "json")
     assert ran.returncode == 0, ran.stderr
     summary = json.loads(ran.stdout)
