@@ -86,7 +86,7 @@ test-long: $(READY)
 
 # These mostly wait, so there are more of them than cores. The others take the CPU time that they leave.
 long-servers: $(READY)
-	$(LONG) -n 5 --dist loadgroup -m 'servers and not testbed'
+	$(LONG) -n 4 --dist loadgroup -m 'servers and not testbed'
 
 long-others: $(READY)
 	nice -n 5 $(LONG) $(BY_FILE) -m '(long or hypothesis) and not servers'

@@ -24,6 +24,7 @@ for line in sys.stdin:
     print(json.dumps([{"status": "ok", "began": 1, "ended": 2}] * (len(steps) + 1)), flush=True)
 """
 PANIC = ServerExit(1, "kv1", 1, "crash", ["[FATAL] no deletes"])
+CHANGED = 'log.format is unset instead of "json"'
 PROGRAMS = [program_of("1 put a"), program_of("1 put a; 2 put c; 2 delete c"), program_of("1 put c")]
 
 
@@ -45,6 +46,9 @@ class CrashingCluster:
 
     async def save_logs(self, _folder):
         pass
+
+    def describe(self):
+        return {"overridden_settings": [CHANGED]}
 
 
 @pytest.fixture
@@ -75,6 +79,7 @@ def clusters(tmp_path, monkeypatch):
 @pytest.mark.long
 def test_a_crash_is_shrunk_on_new_clusters_and_a_known_one_is_not_valid(clusters, tmp_path):
     result = command.run_fuzz(None, {"concurrency": 2})
+    assert result.overridden_settings == [CHANGED]
     (finding,) = result.findings
     assert (finding.signature, finding.shown) == ("server-crash in program by TiKV [delete]", crashes.REPETITIONS)
     assert result.exit_code == ExitCode.ANOMALY
