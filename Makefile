@@ -104,8 +104,8 @@ beds-servers: $(READY)
 	$(LONG) -n 3 --dist loadgroup -m "testbed$(if $(BED),(name='$(BED)'))"
 
 beds-pythons:
-	+nice -n 5 tests/support/pythons.sh newest
-	+PYTHON="$(PYTHON)" nice -n 5 tests/support/pythons.sh lowest
+	nice -n 5 tests/support/pythons.sh newest
+	PYTHON="$(PYTHON)" nice -n 5 tests/support/pythons.sh lowest
 
 # It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/explanation/what-was-tried.md.
 test-real: $(READY)

@@ -3,6 +3,7 @@
 # Each environment stays in the cache, under the hash of its Python and its versions.
 set -eu
 cd "$(dirname "$0")/../.."
+export MAKEFLAGS=--no-print-directory # the calling make does not share its jobs with a script
 cache=$HOME/.cache/quorumquake
 newest=3.14
 mkdir -p "$cache"
