@@ -33,8 +33,9 @@ from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
 from quorumquake.cluster.hosts.docker import locality, remote
 from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.events import find_events
 from quorumquake.cluster.hosts.docker.helper import try_commands
-from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec, find_events
+from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec
 from quorumquake.cluster.hosts.docker.images import ensure_images, image_id, run_once
 from quorumquake.cluster.hosts.docker.memory_plan import MemoryPlan
 from quorumquake.cluster.hosts.docker.objects import (

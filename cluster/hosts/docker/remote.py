@@ -23,7 +23,8 @@ from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Capability
 from quorumquake.cluster.hosts import tunnels
 from quorumquake.cluster.hosts.docker.agent_container import AgentContainer
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, Engine, remove_container
-from quorumquake.cluster.hosts.docker.host import DockerHost, find_events
+from quorumquake.cluster.hosts.docker.events import find_events
+from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.docker.locality import NEEDS_THIS_MACHINE
 from quorumquake.cluster.hosts.docker.ownership import in_use, lock_name, lock_state
 from quorumquake.cluster.hosts.exits import ServerEvent

@@ -10,7 +10,7 @@ from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.cluster.api import ignore_step
 from quorumquake.cluster.hosts.docker import free_memory, memory_plan
 from quorumquake.cluster.hosts.docker.engine import NODE
-from quorumquake.cluster.hosts.docker.host import find_events
+from quorumquake.cluster.hosts.docker.events import find_events
 from quorumquake.cluster.hosts.exits import ExitFinder, OrderedStops
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.harness.core.errors import EnvironmentFailure
