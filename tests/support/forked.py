@@ -30,12 +30,16 @@ _SERVER.set_forkserver_preload(
 )
 
 
-def quorumquake(*words, cwd=".", timeout=600, **environment):
-    """Return what ``subprocess.run`` would, with the output as text. ``environment`` adds variables."""
+def quorumquake(*words, cwd=".", timeout=600, prepare=None, **environment):
+    """Return what ``subprocess.run`` would, with the output as text.
+
+    The process calls ``prepare`` first, see ``paces.py``. ``environment`` adds variables.
+    """
     words = list(map(str, words))
     with tempfile.TemporaryDirectory() as folder:
         out, err = Path(folder, "out"), Path(folder, "err")
-        process = _SERVER.Process(target=_run, args=(words, Path(cwd).resolve(), os.environ | environment, out, err))
+        arguments = (words, Path(cwd).resolve(), os.environ | environment, prepare, out, err)
+        process = _SERVER.Process(target=_run, args=arguments)
         process.start()
         try:
             process.join(timeout)
@@ -48,7 +52,7 @@ def quorumquake(*words, cwd=".", timeout=600, **environment):
             process.close()
 
 
-def _run(words, cwd, environment, *streams):
+def _run(words, cwd, environment, prepare, *streams):
     gc.freeze()  # a collection would copy the memory of the server
     os.chdir(cwd)
     os.environ.clear()
@@ -57,5 +61,8 @@ def _run(words, cwd, environment, *streams):
     for number, path in enumerate(streams, 1):
         with path.open("wb") as file:
             os.dup2(file.fileno(), number)
+    os.cpu_count = lambda: 1  # as in tests/conftest.py
+    if prepare:
+        prepare()
     sys.argv = ["quorumquake", *words]
     sys.exit(main())

@@ -14,6 +14,7 @@ from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.http_mapping import read_mapping
 from tests.support.forked import quorumquake
+from tests.support.paces import until_enough
 
 MAPPING = """
 accounts = ["account 0", "account 1", "account 2", "account 3"]
@@ -63,7 +64,7 @@ def run(url, folder, mapping=MAPPING, *more):
     file = folder / "mapping.toml"
     file.write_text(mapping)
     words = ["run", "http", "--target", url, "--mapping", file, "--time-limit", "3", "--out", folder, *more]
-    return quorumquake(*words, "--format", "json")
+    return quorumquake(*words, "--format", "json", prepare=until_enough)
 
 
 @pytest.mark.long

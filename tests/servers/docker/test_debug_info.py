@@ -21,7 +21,7 @@ from quorumquake.cluster.hosts.docker.debug_images import (
     remove_unused_images,
 )
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_PART, Engine
-from quorumquake.cluster.hosts.docker.host import find_events
+from quorumquake.cluster.hosts.docker.events import find_events
 from quorumquake.cluster.hosts.exits import ExitFinder, OrderedStops
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.tikv_in_docker import DockerCluster
@@ -133,7 +133,7 @@ def test_a_run_uses_a_derived_image_and_names_the_original(image_of, shell, engi
     refused = shell.run(*run, "--debug-info", "keep")
     assert (refused.returncode, "--debug-info drop" in " ".join(refused.stderr.split())) == (ExitCode.ENVIRONMENT, True)
 
-    done = shell.run_with_retries(*run, "--time-limit", "10")
+    done = shell.run_with_retries(*run, "--time-limit", "2")
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
     assert done.stderr.count(f"{image} without debug information") == 1
     described = json.loads(shell.newest().spec.read_text())["description"]

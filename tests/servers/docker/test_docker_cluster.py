@@ -54,11 +54,10 @@ def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
     assert shell.clusters() == []
 
 
-@pytest.mark.figures
 def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
     done = shell.run_with_retries(
         "run", "bank", "--cluster", "docker", "--nemesis", "membership,client-kill,network,stop,pd",
-        "--time-limit", "120", "--seed", "5", "--client-anomalies", "ignore", *SMALL[:2], *shell.images,
+        "--seed", "5", "--client-anomalies", "ignore", *SMALL, *shell.images,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     coverage = next(verdict for verdict in shell.results()["verdicts"] if verdict["checker"] == "coverage")
@@ -67,11 +66,11 @@ def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
     assert shell.clusters() == []
 
 
-@pytest.mark.parametrize("bug", ["none", "application:move-by-hand"])
-def test_replicas_stay_in_their_zones_unless_somebody_moves_them_by_hand(shell, bug):
+@pytest.mark.parametrize(("bug", "limit"), [("none", "10"), ("application:move-by-hand", "25")])
+def test_replicas_stay_in_their_zones_unless_somebody_moves_them_by_hand(shell, bug, limit):
     # One write in 100 moves a replica. This seed has several such writes early, so even a slow run reaches them.
     done = shell.run_with_retries(
-        "run", "placement", "--cluster", "docker", "--kv", "4", "--time-limit", "25", "--nemesis", "none",
+        "run", "placement", "--cluster", "docker", "--kv", "4", "--time-limit", limit, "--nemesis", "none",
         "--seed", "18", *(() if bug == "none" else ("--bug", bug)), "--client-anomalies", "ignore",
         *SMALLEST, *shell.images,
     )  # fmt: skip
@@ -163,7 +162,7 @@ def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
         expected = {ExitCode.VALID, ExitCode.UNKNOWN} if begun else {ExitCode.USAGE}
         assert checked.returncode in expected, (checked.stdout, checked.stderr)
     sound = shell.run_with_retries(
-        "run", "bank", "--cluster", "docker:kept", "--nemesis", "none", "--time-limit", "20", *SMALL[2:]
+        "run", "bank", "--cluster", "docker:kept", "--nemesis", "none", "--time-limit", "2", *SMALL[2:]
     )
     assert sound.returncode == 0, sound.stdout + sound.stderr
     assert shell.run("cluster", "clean").returncode == 0

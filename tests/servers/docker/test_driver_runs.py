@@ -16,7 +16,7 @@ def test_the_driver_carries_out_the_workload_under_faults_of_the_relay(shell):
     need_rust()
     build_program()
     words = "run register --cluster docker --kv 1 --client client-rust --client-anomalies ignore --nemesis requests"
-    ran = shell.run_with_retries(*words.split(), "--time-limit", "8", "--readback", "1", *SMALLEST, *shell.images)
+    ran = shell.run_with_retries(*words.split(), "--time-limit", "4", "--readback", "1", *SMALLEST, *shell.images)
     assert ran.returncode == ExitCode.VALID, ran.stdout + ran.stderr
     library = read_spec(shell.newest()).library
     assert (library.name, library.has_relay) == ("client-rust", True)

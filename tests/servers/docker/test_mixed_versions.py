@@ -8,17 +8,18 @@ import pytest
 
 from quorumquake.harness.core.errors import ExitCode
 from tests.support.docker.shell import SMALL
+from tests.support.paces import quick_upgrade
 
 pytestmark = pytest.mark.long
 
-UPGRADE = ("--version", "v1", "--upgrade-to", "v2-mistake", "--pd", "1", "--time-limit", "100", "--nemesis", "none")
+UPGRADE = ("--version", "v1", "--upgrade-to", "v2-mistake", "--pd", "1", "--time-limit", "50", "--nemesis", "none")
 
 
 @pytest.mark.figures
 def test_the_upgrade_shows_the_mistake_and_the_report_where(shell):
     done = shell.run_with_retries(
         "run", "bank", "--cluster", "docker", *UPGRADE, "--client", "client-go", "--fail-fast", "--seed", "1",
-        *SMALL, *shell.images[:4],
+        *SMALL, *shell.images[:4], prepare=quick_upgrade,
     )  # fmt: skip
     assert done.returncode == ExitCode.ANOMALY, done.stdout + done.stderr
     text = " ".join(done.stdout.split())

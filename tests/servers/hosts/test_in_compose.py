@@ -109,7 +109,7 @@ def test_the_bank_is_valid_over_tls_on_servers_with_names_of_their_own_network(s
         (tmp_path / "hosts.toml").write_text(wait_for(draft))
         examined = shell.run("doctor", "--cluster", url, *tls, "--hosts", "hosts.toml")
         assert "client-go has read a key by TLS" in examined.stdout, examined.stdout + examined.stderr
-        options = ("--nemesis", "partition,kill,pause", "--time-limit", "60", "--rate", "40", "--concurrency", "6")
+        options = ("--nemesis", "partition,kill,pause", "--time-limit", "30", "--rate", "40", "--concurrency", "6")
         done = shell.run_with_retries(
             "run", "bank", "--cluster", url, *tls, "--hosts", "hosts.toml", *options, "--seed", "1"
         )

@@ -28,7 +28,7 @@ def test_the_bank_is_valid_under_verified_faults_and_other_clusters_are_refused(
     url, shell, file = bed.add_tikv(standin_binaries), Shell(tmp_path, standin_images), tmp_path / "hosts.toml"
     drafted = wait_for(lambda: (text := shell.run("hosts", url, "--ssh", "tidb").stdout).count("[nodes.") == 6 and text)
     run = ("run", "bank", "--cluster", url, "--hosts", file, "--rate", "40", "--concurrency", "6", "--seed", "1")
-    run += ("--nemesis", "partition,kill,pause", "--time-limit", "60")
+    run += ("--nemesis", "partition,kill,pause", "--time-limit", "30")
 
     file.write_text(drafted.replace(f"cluster-id = {ask_pd('/cluster')['id']}", "cluster-id = 7"))
     refused = shell.run(*run)

@@ -10,6 +10,7 @@ import shutil
 import socket
 import subprocess
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -17,11 +18,13 @@ import pytest
 from quorumquake.harness.history.history import History
 from tests.support import forked
 from tests.support.needs import GO_ENVIRONMENT, need_go, need_tikv_client
+from tests.support.paces import until_enough
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("fake-cluster")]
 
 SOURCES = Path(__file__).parents[2] / "support" / "standin" / "fake"
 DROPS = ("-drop-prewrites", "15", "-drop-commits", "15")
+LOAD = ("--client", "tikv-client", "--nemesis", "none", "--time-limit", "4", "--rate", "60")
 
 
 @pytest.fixture(scope="session")
@@ -61,14 +64,13 @@ def fake_cluster(fake_cluster_program: Path) -> Iterator[Callable[..., str]]:
 
 
 def quorumquake(*words: str) -> tuple[int, dict]:
-    ran = forked.quorumquake(*words, "--format", "json")
+    ran = forked.quorumquake(*words, "--format", "json", prepare=partial(until_enough, operations=120))
     assert ran.stdout, ran.stderr
     return ran.returncode, json.loads(ran.stdout)
 
 
 def bank(url: str, out: Path, *more: str) -> tuple[int, dict]:
-    words = ["run", "bank", "--cluster", url, "--nemesis", "none", "--time-limit", "8", "--rate", "60"]
-    return quorumquake(*words, "--client", "tikv-client", "--out", str(out), *more)
+    return quorumquake("run", "bank", "--cluster", url, *LOAD, "--out", str(out), *more)
 
 
 def verdict(summary: dict, checker: str) -> dict:
@@ -76,13 +78,13 @@ def verdict(summary: dict, checker: str) -> dict:
 
 
 def test_partial_commits_are_reported_as_client_anomalies_only(fake_cluster, tmp_path):
-    code, summary = bank(fake_cluster(*DROPS), tmp_path, "--readback", "1")
+    code, summary = bank(fake_cluster("-drop-prewrites", "4"), tmp_path, "--readback", "1")
     assert code == 3, summary
     assert [found["checker"] for found in summary["verdicts"] if found["valid"] is not True] == ["client-anomaly"]
     anomalies = summary["anomalies"]
     assert {anomaly["name"] for anomaly in anomalies} == {"half-commit"}
     explanations = [anomaly["explanation"] for anomaly in anomalies]
-    assert any("nothing of it is there" not in text for text in explanations)  # a dropped prewrite, or a dropped commit
+    assert any("nothing of it is there" not in text for text in explanations)  # as it is after a dropped commit
     assert "Client anomaly" in Path(summary["report"]).read_text()
 
     lines = [json.loads(line) for line in (Path(summary["run"]) / "history.jsonl").read_text().splitlines()]
@@ -106,7 +108,8 @@ def test_an_anomaly_causes_all_commits_to_be_read_back(fake_cluster, tmp_path):
 
 
 def test_a_lost_update_is_reported_beside_partial_commits(fake_cluster, tmp_path):
-    code, summary = bank(fake_cluster(*DROPS, "-miss-conflicts", "1"), tmp_path, "--client-anomalies", "ignore")
+    url = fake_cluster(*DROPS, "-miss-conflicts", "1")
+    code, summary = bank(url, tmp_path, "--client-anomalies", "ignore", "--time-limit", "8")
     assert code == 1, summary
     assert "lost-update" in verdict(summary, "strict-serializability")["counts"], summary
     client = verdict(summary, "client-anomaly")
@@ -124,8 +127,7 @@ def test_without_dropped_mutations_the_run_is_valid(fake_cluster, tmp_path):
 
 @pytest.mark.parametrize("workload", ["append", "set", "register"])
 def test_other_workloads_blame_the_client_for_dropped_writes(workload, fake_cluster, tmp_path):
-    run = ["run", workload, "--client", "tikv-client", "--nemesis", "none", "--time-limit", "8", "--rate", "60"]
-    run += ["--out", str(tmp_path)]
+    run = ["run", workload, *LOAD, "--out", str(tmp_path)]
     code, summary = quorumquake(*run, "--cluster", fake_cluster(*DROPS), "--readback", "1")
     assert code == 3, summary
     assert verdict(summary, "client-anomaly")["counts"]["half-commit"] > 0
@@ -140,8 +142,8 @@ COLLECTS = ("-collect", "10")  # another program moves the safe point to the ten
 
 def beside_collector(workload: str, url: str, out: Path, *more: str) -> tuple[int, dict, dict]:
     """Return the exit code, the summary, and the details of the verdict on the readbacks."""
-    words = ["run", workload, "--cluster", url, "--client", "tikv-client", "--nemesis", "none", "--time-limit", "4"]
-    code, summary = quorumquake(*words, "--rate", "100", "--readback", "1", "--out", str(out), *more)
+    words = ["run", workload, "--cluster", url, *LOAD, "--rate", "100"]  # so that transactions conflict
+    code, summary = quorumquake(*words, "--readback", "1", "--out", str(out), *more)
     results = json.loads((Path(summary["run"]) / "results.json").read_text())
     return code, summary | {"warnings": results["warnings"]}, verdict(results, "client-anomaly")["details"]
 

@@ -103,7 +103,7 @@ async def write_for(seconds: float, store: TikvStore, number: int) -> dict[str, 
             words[name] = error.word if error.definite else "info"
         finally:
             await txn.rollback()
-        await asyncio.sleep(0.01)
+        await asyncio.sleep(0.05)
     return words
 
 

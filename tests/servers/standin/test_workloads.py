@@ -13,6 +13,7 @@ from quorumquake.harness.run.clusters import why_unsupported
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.conftest import checkers_pass
 from tests.support.forked import quorumquake
+from tests.support.paces import until_enough
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("workloads")]
 
@@ -28,8 +29,8 @@ POSSIBLE = [name for name, each in WORKLOADS.items() if not why_unsupported(each
     ],
 )
 def test_every_workload_is_valid_on_the_stand_in(workload, client, standin, tmp_path):
-    words = ["run", workload, "--cluster", standin.url, "--client", client, "--time-limit", "10", "--rate", "30"]
-    ran = quorumquake(*words, "--out", str(tmp_path), "--format", "json")
+    words = ["run", workload, "--cluster", standin.url, "--client", client, "--time-limit", "3", "--rate", "30"]
+    ran = quorumquake(*words, "--out", str(tmp_path), "--format", "json", prepare=until_enough)
     assert ran.returncode == 0, ran.stderr
     summary = json.loads(ran.stdout)
     assert summary["valid"] is True

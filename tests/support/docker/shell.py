@@ -19,6 +19,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
 from tests.support.forked import quorumquake
 from tests.support.outside_reasons import RETRIES, require_outside_reason
+from tests.support.paces import until_enough
 
 ROOT = Path(__file__).parents[3]
 LANE = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
@@ -28,6 +29,8 @@ SMALLEST = ("--pd", "1", *SMALL)  # where PD is not the subject
 REMOVAL_S = 20  # an interrupted start may create containers after its network is gone, and then removes them
 # `cluster clean` removes what a dead process has left in any lane. Tests that call it or leave something take turns.
 cleaning = pytest.mark.xdist_group("cluster-clean")
+
+Pace = Callable[[], None]
 
 
 class Shell:
@@ -50,17 +53,17 @@ class Shell:
         self.processes.append(process)
         return process
 
-    def run(self, *words: str, limit_s: float = 300) -> subprocess.CompletedProcess[str]:
-        return quorumquake(*words, cwd=self.folder, timeout=limit_s, PYTHONPATH=str(ROOT))
+    def run(self, *words: str, limit_s: float = 300, prepare: Pace | None = None) -> subprocess.CompletedProcess[str]:
+        return quorumquake(*words, cwd=self.folder, timeout=limit_s, prepare=prepare, PYTHONPATH=str(ROOT))
 
-    def run_with_retries(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def run_with_retries(self, *words: str, prepare: Pace = until_enough) -> subprocess.CompletedProcess[str]:
         """Run, and repeat an unknown run for one of the ``outside_reasons``. Any other unknown run fails the test."""
         for _ in range(RETRIES):
-            done = self.run(*words, limit_s=600)
+            done = self.run(*words, limit_s=600, prepare=prepare)
             if done.returncode != ExitCode.UNKNOWN:
                 return done
             require_outside_reason(self.newest(), done.stdout + done.stderr)
-        return self.run(*words, limit_s=600)
+        return self.run(*words, limit_s=600, prepare=prepare)
 
     def newest(self) -> RunFolder:
         return RunFolder.open(self.folder / "runs" / "latest")
