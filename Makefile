@@ -5,6 +5,8 @@ VENV := .venv
 LOCK := requirements/pinned.txt
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready
+TYPED := $(VENV)/.typed
+PYRIGHT := PYRIGHT_PYTHON_IGNORE_WARNINGS=1 $(BIN)/pyright --pythonpath $(BIN)/python
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-compile
 PYTEST := $(BIN)/pytest --quiet --durations=10 --durations-min=10
 # A file stays with one worker, so that its fixtures are made once.
@@ -19,7 +21,8 @@ MAKEFLAGS += --no-print-directory
 
 help:
 	@echo "make demo       set up, then test a simulated cluster under all faults"
-	@echo "make test       set up, then lint, types, import order and the quick tests"
+	@echo "make test       set up, then lint, import order and the quick tests"
+	@echo "make types      the types of all files; make test checks only changed ones"
 	@echo "make test-long  the longer tests: many seeds, real servers, Docker, Go"
 	@echo "make test-beds  those that need a special bed; BED=NAME chooses one"
 	@echo "make test-real  trials on PD and TiKV in Docker; VERSION=TAG chooses the release"
@@ -45,20 +48,26 @@ $(READY): pyproject.toml $(LOCK)
 	@$(BIN)/python -m pip --version >/dev/null 2>&1 || "$(PYTHON)" -m venv $(VENV)
 	@$(PIP) --requirement $(LOCK)
 	@$(PIP) --no-build-isolation --editable .
+	@test -e $(TYPED) || touch $(TYPED)
 	@touch $(READY)
 
 demo: $(READY)
 	$(BIN)/quorumquake run bank --seed 7
 
 test: $(READY)
-	@$(MAKE) -j4 lint types imports unit
+	@$(MAKE) -j4 lint $(TYPED) imports unit
 
 lint: $(READY)
 	$(BIN)/ruff check --quiet .
 	$(BIN)/ruff format --quiet --check .
 
 types: $(READY)
-	PYRIGHT_PYTHON_IGNORE_WARNINGS=1 $(BIN)/pyright --pythonpath $(BIN)/python
+	$(PYRIGHT)
+
+# pyright needs minutes for all files. So `make test` gives it those that have changed since it passed, or since the set-up.
+$(TYPED): $(shell find harness workloads nemesis checkers reports cluster -name '*.py') | $(READY)
+	$(PYRIGHT) $(addprefix quorumquake/,$?)
+	@touch $@
 
 imports: $(READY)
 	@out=$$($(BIN)/lint-imports 2>&1) || { echo "$$out"; exit 1; }
