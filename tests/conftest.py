@@ -66,6 +66,15 @@ def _client_library(request, monkeypatch):
 
 
 @pytest.fixture(autouse=True)
+def _one_worker(monkeypatch):
+    """Give a command with many runs one worker: each needs seconds for its imports, and other tests use the cores.
+
+    A command in a new interpreter still has a worker for each core, as in test_interruptions.py.
+    """
+    monkeypatch.setattr(os, "cpu_count", lambda: 1)
+
+
+@pytest.fixture(autouse=True)
 def _signals():
     """Restore the handlers that a command with many runs replaces until the end of its program."""
     before = {number: signal.getsignal(number) for number in STOPPING}

@@ -77,6 +77,7 @@ def test_every_reported_anomaly_is_in_the_table():
     assert {name: path for name, path in reported.items() if name not in ANOMALIES} == {}
 
 
+@pytest.mark.long
 def test_every_hyphenated_name_of_the_checkers_is_known():
     known = {*ANOMALIES, *checker_names(), *KINDS, *TERMS}
     for path, source in SOURCES.items():
@@ -90,6 +91,7 @@ def test_every_anomaly_of_the_table_is_reported():
     assert [name for name in ANOMALIES if f'"{name}"' not in text and not derived.fullmatch(name)] == []
 
 
+@pytest.mark.long
 def test_every_checker_of_the_table_exists():
     text = "".join(SOURCES.values())
     assert [name for name in checker_names() if not re.search(rf'(Invariant\(|= )"{name}"', text)] == []

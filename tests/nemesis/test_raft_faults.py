@@ -12,6 +12,7 @@ from quorumquake.cluster.api.raft import MESSAGE_NAMES, RaftSighting, RaftTally,
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.history.faults import NO_EFFECT
 from quorumquake.harness.history.run_folder import Journal, open_entries
 from quorumquake.harness.system.go_program import CLIENT
@@ -78,7 +79,7 @@ class Stage:
         pass
 
     def perform(self, kind, **given):
-        return asyncio.run(FAULTS[kind].perform(plan_of(kind, **given), self.situation))
+        return VirtualLoop().run_until_complete(FAULTS[kind].perform(plan_of(kind, **given), self.situation))
 
 
 def plan_of(kind, **given):

@@ -77,6 +77,7 @@ def test_the_order_of_the_requested_kinds_does_not_matter(seed, kinds):
     assert draw(seed, kinds) == draw(seed, kinds[::-1])
 
 
+@pytest.mark.long
 def test_the_effort_grows_with_the_length_of_the_run_and_not_faster():
     """Drawing the faults of two days took minutes."""
 

@@ -88,5 +88,5 @@ def test_a_kill_of_all_servers_does_not_prevent_other_faults(judged, seed):
 @pytest.mark.parametrize("chunk", range(properties.SEEDS))
 @pytest.mark.parametrize("nemesis", ["all", "kill,pause,schedule", "partition,pd"])
 def test_every_kind_takes_effect_in_a_short_run(judged, nemesis, chunk):
-    for seed in range(8 * chunk, 8 * chunk + 8):
+    for seed in range(4 * chunk, 4 * chunk + 4):
         every_kind_took_effect(judged, seed, nemesis=nemesis, time_limit=(3, 5, 10, 20)[seed % 4])

@@ -18,9 +18,8 @@ SMALL = {
     "bench_incidents": ["1", "1", "conflict-with-itself"],
     "bench_long_run": ["400"],
     "bench_many_runs": ["1", "21", "1"],
-    "bench_peers": ["--alone", "--tries", "1", "200"],
+    "bench_peers": ["--alone", "--tries", "1", "--only", "registers in", "200"],
     "bench_memory": ["200", "queue"],
-    "bench_reading": ["200"],
     "bench_recorder": ["200"],
     "bench_registers": ["200:5:4"],
     "bench_simulation": ["--run", "all faults, 75 op/s", "--time-limit", "2", "1"],
@@ -51,6 +50,14 @@ def benchmark_module(monkeypatch):
     """Import a module of the benchmarks."""
     monkeypatch.syspath_prepend(BENCHMARKS)
     return importlib.import_module
+
+
+@pytest.mark.long
+def test_one_kind_of_history_is_read_in_every_way(benchmark_module, monkeypatch, capsys):
+    reading = benchmark_module("bench_reading")
+    monkeypatch.setattr(reading, "KINDS", {"rw-register": reading.KINDS["rw-register"]})
+    reading.main([200])
+    assert {line.split()[2] for line in capsys.readouterr().out.splitlines()[1:]} == {"jsonl", "edn", "txt", "csv"}
 
 
 def test_an_overdrawn_bank_fails_the_benchmark(benchmark_module, monkeypatch, tmp_path):
@@ -89,4 +96,9 @@ def test_a_run_that_is_unknown_fails_the_benchmark(benchmark_module):
 
 
 def test_no_benchmark_is_left_out():
-    assert {path.stem for path in BENCHMARKS.glob("bench_*.py")} == {*SMALL, "bench_report", *NEEDS_A_CLUSTER}
+    assert {path.stem for path in BENCHMARKS.glob("bench_*.py")} == {
+        *SMALL,
+        "bench_reading",
+        "bench_report",
+        *NEEDS_A_CLUSTER,
+    }

@@ -32,7 +32,7 @@ def test_go_vet_has_no_complaint(program):
 @each_program
 def test_the_tests_of_the_programs_pass_without_a_data_race(program):
     need_program("cc", "build-essential")  # the race detector needs cgo
-    assert "ok " in go(program, "test", "-race", "-count=1", "-vet=off", "./...", CGO_ENABLED="1")
+    assert "ok " in go(program, "test", "-race", "-vet=off", "./...", CGO_ENABLED="1")
 
 
 def test_the_program_needs_no_c_compiler_on_macos():

@@ -50,6 +50,7 @@ def test_the_wheel_adds_one_top_level_package(wheel):
     assert {name for name in names if not name.endswith(".dist-info")} == {"quorumquake"}
 
 
+@pytest.mark.long
 def test_the_wheel_has_what_the_go_programs_are_built_of(wheel):
     names = zipfile.ZipFile(wheel).namelist()
     assert "quorumquake/cluster/tikv/clients/client_go/program/main.go" in names

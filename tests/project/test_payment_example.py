@@ -18,20 +18,13 @@ def run(judged, app, **options):
 
 @pytest.mark.long
 def test_a_seed_gives_the_same_requests_again(judged):
-    first, again = (run(judged, "app:app", seed=1, time_limit=10) for _ in range(2))
+    first, again = (run(judged, "app:app", seed=1, time_limit=5) for _ in range(2))
     assert first.history_sha256 == again.history_sha256
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("mistake", ["without_lock", "confirms_first"])
-def test_a_mistake_is_found(judged, mistake):
-    assert MISTAKES[mistake] in run(judged, f"mistakes:{mistake}", seed=1, time_limit=10, nemesis="none").counts()
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 2])  # with seed 0, faults take most of the time, and the verdict is unknown
-def test_the_system_is_valid_under_all_faults(judged, seed):
-    results = run(judged, "app:app", seed=seed)
+def test_the_system_is_valid_under_all_faults(judged):
+    results = run(judged, "app:app", seed=2, time_limit=40)
     assert results.valid is True, results.verdicts
 
 

@@ -16,7 +16,6 @@ def apply(diff: str, path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.figures
 def test_the_steps_without_docker_work_as_written(tmp_path: Path) -> None:
     text = "".join(section for title, section in tutorial.sections().items() if title != tutorial.IN_DOCKER)
     output = ""

@@ -20,6 +20,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.stored import write_report
 from quorumquake.reports import node_logs as log_windows
 from quorumquake.reports.html import render_report
+from quorumquake.reports.plots import NO_FIGURES
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import run_text
@@ -250,7 +251,8 @@ def test_the_report_of_a_real_cluster_shows_measurements_leaders_and_logs(tmp_pa
 
 @pytest.mark.long
 @pytest.mark.parametrize("gone", ["leaders.jsonl", "logs/origin.json", "logs"])
-def test_missing_files_are_left_out(tmp_path: Path, gone: str) -> None:
+def test_missing_files_are_left_out(tmp_path: Path, gone: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(NO_FIGURES, "1" * (gone != "leaders.jsonl"))  # no figure shows the logs
     folder = made.real_folder(tmp_path)
     path = folder.path / gone
     shutil.rmtree(path) if path.is_dir() else path.unlink()

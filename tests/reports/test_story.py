@@ -159,6 +159,7 @@ def test_damaged_evidence_costs_only_its_own_part(finding, monkeypatch):
     assert "incomplete" in build.build_story(finding.folder, finding.results(), finding.history()).missing[0]
 
 
+@pytest.mark.long
 def test_report_and_terminal_lead_with_the_faults_that_touched_it(finding):
     finding.bank.fault("kill", 200 * MS, 300 * MS, ["kv9"], {})
     finding.bank.fault("split", 200 * MS, 200 * MS, ["kv1"], {"region": 77})

@@ -9,6 +9,7 @@ from quorumquake.harness.core.op import INVOKE, OK
 HOT = 7
 
 
+@pytest.mark.long
 def test_payments_of_the_hot_account_are_a_whole_run_of_records_apart(judged):
     results, history = judged(workload_options={"lock_runs": 40}, seed=1, nemesis="none", time_limit=10, rate=30)
     runs = [0]

@@ -58,6 +58,7 @@ def test_all_replicas_are_read_at_one_timestamp(judged):
     assert len({ts for _, ts in read}) == 1
 
 
+@pytest.mark.long
 def test_replicas_that_are_behind_after_the_faults_catch_up_first(judged):
     results, _ = judged(workload="replicas", time_limit=15, seed=113, locks="pessimistic")
     assert results.valid is True

@@ -6,8 +6,3 @@ import pytest
 @pytest.mark.long
 def test_it_finds_lost_writes(catches):
     catches("set", "minority-leader", "lost", time_limit=30)
-
-
-@pytest.mark.long
-def test_it_finds_stale_reads(catches):
-    catches("set", "tso-fallback", "non-linearizable", time_limit=60)

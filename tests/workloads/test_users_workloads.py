@@ -18,6 +18,7 @@ from quorumquake.reports.wording import first_finding
 from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.class_checks import check_class
 from quorumquake.workloads.parts.registry import WORKLOADS
+from tests.support.forked import quorumquake
 
 GOOD = """\
 import quorumquake as qq
@@ -200,14 +201,14 @@ def test_a_check_that_fails_names_its_line(write, tmp_path):
 @pytest.mark.long
 def test_a_new_workload_and_its_test_work(tmp_path):
     """Type the commands that ``quorumquake new workload`` prints."""
-    program = sys.executable.rpartition("/")[0]
 
     def call(line):
-        words = line.split()
-        words = [f"{program}/{words[0]}", *words[1:]]
-        if words[1] == "run":
-            words += ["--time-limit", "5", "--nemesis", "none"]
-        return subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
+        program, *words = line.split()
+        if words[0] == "run":
+            return quorumquake(*words, "--time-limit", "5", "--nemesis", "none", cwd=tmp_path)
+        return subprocess.run(
+            [Path(sys.executable).with_name(program), *words], cwd=tmp_path, capture_output=True, text=True, check=False
+        )
 
     new = call("quorumquake new workload ticket-sales")
     assert new.returncode == 0, new.stderr

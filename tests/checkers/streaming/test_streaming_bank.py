@@ -179,6 +179,7 @@ def test_reads_at_old_timestamps_are_compared_with_folded_commits(bank):
     assert (verdict.valid, verdict.anomalies[0].name) == (False, "stale-read")
 
 
+@pytest.mark.long
 def test_memory_does_not_grow_with_the_history(bank):
     records = chain(bank, 3000)
     bank.transfer(7, 9_000_000, records, kind="fail")

@@ -10,6 +10,7 @@ from quorumquake.checkers.txn.checker import RwRegisterChecker
 from quorumquake.harness.core.interfaces import CheckContext
 from tests.checkers.txn.txn_sim import Chaos, guesses
 from tests.checkers.txn.txns import Txns, load
+from tests.support import properties
 
 
 def judge(h, model="serializable", **options):
@@ -65,7 +66,7 @@ def test_an_unknown_write_may_take_effect_after_later_ones():
 def test_key_order_refutes_only_what_strict_serializability_refutes(draw):
     """Where strict serializability holds so do these orders; where they refute, it does not hold."""
     refuted = 0
-    for seed in range(120):
+    for seed in range(60 * properties.SEEDS):
         rng = random.Random(seed)
         ops = Chaos(rng, "rw-register", "careless").draw() if draw == "chaos" else guesses(rng, "rw-register")
         plain = judge(ops, "strict-serializable")

@@ -413,6 +413,7 @@ def test_a_frozen_process_is_refused_and_continues_later(child, frozen, noticed,
     assert asyncio.run(ProcessClocks().skew(child.pid, SECOND)).verified
 
 
+@pytest.mark.long
 def test_a_thread_that_takes_seconds_to_stop_is_awaited(child, frozen, monkeypatch):
     monkeypatch.setattr(module, "is_frozen", lambda _: False)
     thaw = threading.Timer(2.0, lambda: frozen.write_text("THAWED"))

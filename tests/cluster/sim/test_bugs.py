@@ -23,6 +23,7 @@ AT_ONCE = """skip-write-conflict drop-secondary conflict-with-itself committed-t
     commit-reported-failed async-lock-skipped old-read-index lease-after-merge read-after-split read-from-destroyed"""
 TOO_SHORT_FOR_FEED = "the change feed did not advance before the main phase ended"
 SLOW = {"async-locks-stay"}  # even its shortest run
+LEASE_S = 24 if properties.SEEDS == 1 else 60  # of a run with stale-lease
 SHORTER = {
     **{bug: {"time_limit": 4} for bug in AT_ONCE.split()},
     "read-index-skips-locks": {"time_limit": 8},
@@ -77,7 +78,7 @@ def test_the_shortest_run_shows_the_bug(bug):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("bug", BUGS)
+@pytest.mark.parametrize("bug", [bug for bug in BUGS if bug != "tso-fallback"])  # the next test has that one
 def test_every_bug_is_found_among_many_operations(bug):
     results, _ = simulate_and_judge(documented_run(bug))
     assert names_of(results) & set(BUGS[bug].expects)
@@ -87,6 +88,7 @@ def test_every_bug_is_found_among_many_operations(bug):
 def test_the_explanation_has_as_few_transactions_as_possible(judged):
     """A cycle of 13 transactions, all in the order of their processes, is there too."""
     results, _ = judged(bug="tso-fallback", seed=9)
+    assert names_of(results) & set(BUGS["tso-fallback"].expects)
     assert len(results.anomalies()[0].ops) == 2
 
 
@@ -106,7 +108,7 @@ def test_a_sound_cluster_survives_the_bad_luck_that_some_bugs_need(judged, workl
 @pytest.mark.long
 def test_stale_lease_causes_stale_reads_beyond_the_assumptions(judged):
     for seed in range(properties.SEEDS):
-        results, _ = judged(workload="register", nemesis="stale-lease", seed=seed)
+        results, _ = judged(workload="register", nemesis="stale-lease", seed=seed, time_limit=LEASE_S)
         assert "stale-read" in names_of(results)
         assert (results.exceeds_assumptions, results.exit_code) == (True, 1)
 
@@ -114,7 +116,9 @@ def test_stale_lease_causes_stale_reads_beyond_the_assumptions(judged):
 @pytest.mark.long
 def test_without_the_clock_step_the_scenario_is_valid(judged):
     for seed in range(properties.SEEDS):
-        results, history = judged(workload="register", nemesis="stale-lease", lease_step="1ms", seed=seed)
+        results, history = judged(
+            workload="register", nemesis="stale-lease", lease_step="1ms", seed=seed, time_limit=LEASE_S
+        )
         assert results.valid is True
         starts = [op for op in history.nemesis_ops() if op.f == "start-stale-lease"]
         assert {op.value["back_ms"] for op in starts} == {1}

@@ -14,10 +14,11 @@ from quorumquake.cluster.sim.lease import LeaderLease
 from quorumquake.cluster.sim.raft_follower import Election
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.sim.raft_group import CONFIG, RaftGroup
+from tests.support import properties
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("first", range(0, 60, 10))
+@pytest.mark.parametrize("first", range(0, 30 * properties.SEEDS, 10))
 def test_no_violation_under_all_faults(first):
     acknowledged = lease_reads = elections = 0
     for seed in range(first, first + 10):

@@ -41,6 +41,7 @@ def run(test, app="app", seed=1):
     return cluster.run(main())
 
 
+@pytest.mark.long
 def test_time_and_randomness_follow_from_the_seed():
     async def machine(ask, _):
         return await ask("GET", "/machine")

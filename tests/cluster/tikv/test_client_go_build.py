@@ -61,6 +61,7 @@ def test_the_program_is_built_once_and_kept(only_go, monkeypatch):
     assert log.read_text() == "build\n" * len(go_program.PROGRAMS)
 
 
+@pytest.mark.long
 def test_several_processes_build_it_only_once(only_go):
     log = only_go("1.99.0")
     script = "from quorumquake.cluster.tikv.clients.client_go.build import build_program; print(build_program())"
@@ -122,6 +123,7 @@ def test_without_go_a_run_ends_with_one_sentence(tmp_path):
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.long
 def test_without_access_to_modules_the_reason_is_clear(tmp_path, monkeypatch):
     need_go()
     monkeypatch.setenv("GOPROXY", "off")

@@ -56,6 +56,7 @@ def run_all(command, **excluded):
     return suite.result
 
 
+@pytest.mark.long
 def test_a_sound_driver_passes_all_tests_and_sees_only_keys_with_the_prefix():
     keys = '[*request.get("keys", []), *(each["key"] for each in request.get("writes", []))]'
     bounds = '[request[name] for name in ("start", "end") if "scan" in request["op"]]'

@@ -14,12 +14,13 @@ from quorumquake.harness.campaigns.fuzz.draw import draw_programs
 from quorumquake.harness.campaigns.fuzz.search import REPETITIONS, SHRINK_S, FuzzSearch
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.steps import FAULTS, KINDS, READS
 from quorumquake.reports.fuzz import FuzzFinding, FuzzResult, fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.many_runs import junit
-from tests.support.forked import quorumquake
+from tests.support import properties
 from tests.support.programs import carry_out, program_of
 
 
@@ -65,7 +66,7 @@ def test_a_seed_draws_the_same_programs_without_what_is_left_out():
 
 @pytest.mark.long
 def test_every_kind_of_step_is_drawn_but_not_the_known_panic():
-    programs = draw_programs(1, 500, ())
+    programs = draw_programs(1, 200 * properties.SEEDS, ())
     assert {kind for program in programs for kind in program.kinds} == KINDS
     fatal = {("fair-lock", "undone"), ("repeat", "lock"), ("repeat", "prewrite")}
     for program in programs:
@@ -273,7 +274,7 @@ def test_terminal_and_page_have_the_steps():
 
 
 @pytest.mark.parametrize(
-    ("content", "words", "message"),
+    "case",
     [
         (None, ["--cluster", "sim"], "fuzz needs a real TiKV"),
         (None, ["--without", "shared-locks"], "did you mean 'shared-lock'?"),
@@ -286,9 +287,11 @@ def test_terminal_and_page_have_the_steps():
         ({"steps": [{"who": 1, "call": "shared-lock", "keys": "a"}]}, [], "step 1, shared-lock, is not possible"),
     ],
 )
-def test_bad_input_is_refused_before_anything_starts(tmp_path, content, words, message):
+def test_bad_input_is_refused_before_anything_starts(tmp_path, monkeypatch, capsys, case):
+    content, words, message = case
     if content is not None:
         (tmp_path / "program.json").write_text(content if isinstance(content, str) else json.dumps(content))
-    done = quorumquake("fuzz", *(words or ["program.json"]), cwd=tmp_path)
-    assert (done.returncode, message in done.stderr) == (ExitCode.USAGE, True), done.stderr
+    monkeypatch.chdir(tmp_path)
+    assert guarded(lambda: invoke(["fuzz", *(words or ["program.json"])])) == ExitCode.USAGE
+    assert message in capsys.readouterr().err
     assert not (tmp_path / "runs").exists()

@@ -71,7 +71,7 @@ def test_a_gate_runs_all_combinations_and_leaves_out_repetitions(tmp_path):
         nemesis = ["none", "partition"]
         seeds = "1-50"
         budget = "1s"
-        options = {time-limit = "10s"}
+        options = {time-limit = "6s"}
     """
     done = gate(tmp_path, text, "--format", "json")
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr

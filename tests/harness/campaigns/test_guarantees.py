@@ -31,7 +31,9 @@ def guarantees(folder, *words):
 @pytest.mark.long
 def test_a_mistake_turns_its_own_row_red(tmp_path):
     names = "deductions,recovery,placement"
-    code, rows, page = guarantees(tmp_path, "--only", names, "--bug", "application:check-then-deduct", "--seed", "1")
+    code, rows, page = guarantees(
+        tmp_path, "--only", names, "--bug", "application:check-then-deduct", "--seed", "1", "--time-limit", "20"
+    )
     assert code == ExitCode.ANOMALY
     assert {name: row["verdict"] for name, row in rows.items()} == {
         "deductions": "broken",
@@ -56,13 +58,6 @@ def test_a_known_bug_breaks_no_promise(tmp_path):
     code, rows, page = guarantees(tmp_path, *words, "--known", str(tmp_path / "known.toml"))
     assert (code, rows["deductions"]["verdict"], rows["deductions"]["known"]) == (ExitCode.VALID, "holds", "PAY-17")
     assert "Apart from what is known: PAY-17." in page.read_text()
-
-
-@pytest.mark.long
-def test_the_longest_recovery_can_be_chosen(tmp_path):
-    _, rows, page = guarantees(tmp_path, "--only", "recovery", "--max-recovery", "2m", "--seed", "1")
-    [run] = rows["recovery"]["runs"]
-    assert json.loads((page.parent / run / "spec.json").read_text())["workload_options"]["max_recovery"] == 120
 
 
 def test_a_cluster_of_others_is_not_changed(tmp_path):
@@ -105,6 +100,11 @@ def test_deep_guarantees_have_four_stores_and_the_promise_about_deletions(planne
     rows, specs, _ = planned(deep=True)
     assert (len(rows), specs["deletions 0"].workload) == (len(GUARANTEES) + 1, "scans")
     assert {(spec.deep, spec.docker.deep, spec.docker.kv) for spec in specs.values()} == {(True, True, 4)}
+
+
+def test_the_longest_recovery_can_be_chosen(planned):
+    _, specs, _ = planned(only=("recovery",), **{"max-recovery": 120.0})
+    assert specs["recovery 0"].workload_options["max_recovery"] == 120
 
 
 @pytest.mark.parametrize(("given", "stores"), [({}, 4), ({"kv": 1}, 4), ({"kv": 5}, 5)])
@@ -195,9 +195,8 @@ def test_upgrades_and_faults_of_users_are_counted_in_words(ended, monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.figures
 def test_all_promises_hold(tmp_path):
-    code, rows, _ = guarantees(tmp_path, "--seed", "0", "--time-limit", "30")
+    code, rows, _ = guarantees(tmp_path, "--seed", "0", "--time-limit", "20")
     others = {row["reason"] for name, row in rows.items() if row["verdict"] != "holds" and name != "placement"}
     assert (code, others, len(rows)) == (ExitCode.VALID, set(), len(GUARANTEES))
 

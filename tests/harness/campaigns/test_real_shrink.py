@@ -45,6 +45,7 @@ def shrink(failed, tmp_path, monkeypatch, capsys):
     return call
 
 
+@pytest.mark.long
 def test_only_fresh_runs_with_the_same_finding_count_and_ctrl_c_keeps_the_best(shrink, failed, tmp_path):
     crash = Verdict("servers", False, [Anomaly("server-crash", [], "server-crash: the server kv1 crashed: oops")])
     crashed = replace(failed, results=Results(valid=False, verdicts=[crash]))

@@ -130,6 +130,7 @@ def test_a_round_of_programs_reports_what_tikv_did_and_how_to_repeat_it(tmp_path
     ]
 
 
+@pytest.mark.long
 def test_a_round_has_few_faults_and_often_raft_with_churn():
     drawn = [set(each.nemeses) for each in recipes(SearchTally(1, None, {}))]
     assert {len(each - {"raft", "churn"}) for each in drawn} == {1, 2, 3}
@@ -271,6 +272,7 @@ def searched(folder, machines, typed, tally=None):
     return read_tally(folder)
 
 
+@pytest.mark.long
 def test_a_search_names_what_a_bug_needs_and_keeps_ten_folders(tmp_path):
     tally = searched(tmp_path, [Scripted(with_bug), Scripted(with_bug)], {"runs": 200})
     summary = summarise_search(tmp_path, tally, (*POOL, "stop"), ExitCode.ANOMALY)

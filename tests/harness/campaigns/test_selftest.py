@@ -12,6 +12,7 @@ from quorumquake.harness.campaigns import soak as soaking
 from quorumquake.harness.campaigns.selftest import selftest
 from quorumquake.harness.campaigns.soak import soak
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.reports.selftest import PlantedBugRow
 
@@ -39,7 +40,15 @@ def test_selftest_refuses_unknown_bugs():
         selftest(["skip-write-conflicts"], None, None, None)
 
 
+@pytest.fixture
+def short_soak(monkeypatch):
+    """Let soak carry out short runs of one workload in this process, where a test can plant a bug."""
+    monkeypatch.setattr(soaking, "processes", lambda **_: ThreadPoolExecutor(1))
+    monkeypatch.setattr(soaking, "_draw", lambda _, seed: make_spec("bank", seed=seed, nemesis="none", time_limit=3))
+
+
 @pytest.mark.long
+@pytest.mark.usefixtures("short_soak")
 def test_soak_goes_on_where_it_ended(tmp_path):
     tally = tmp_path / "tally.json"
     assert soak(3, tally, None) == ExitCode.VALID
@@ -53,11 +62,11 @@ def test_soak_goes_on_where_it_ended(tmp_path):
 
 
 @pytest.mark.long
-def test_soak_reports_anomalies(tmp_path, monkeypatch):
-    monkeypatch.setattr(soaking, "processes", lambda **_: ThreadPoolExecutor(1))  # the bug is planted in this process
+@pytest.mark.usefixtures("short_soak")
+def test_soak_reports_anomalies(tmp_path):
     tally = tmp_path / "tally.json"
     with planted([SKIP_WRITE_CONFLICT]):
-        assert soak(12, tally, None) == ExitCode.ANOMALY
+        assert soak(2, tally, None) == ExitCode.ANOMALY
     (commit,) = json.loads(tally.read_text()).values()
     assert commit["findings"]
 

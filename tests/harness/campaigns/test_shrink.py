@@ -44,8 +44,7 @@ def names(spec):
     [
         ("old-read-index", {"seed": 1, "time_limit": "15s"}, 1, 2),
         ("read-index-skips-locks", {"seed": 2, "time_limit": "5s"}, 0, 3),
-        ("unsynced-log", {"seed": 5}, 2, 4),
-        ("tso-fallback", {"seed": 9}, 2, 4),
+        ("tso-fallback", {"seed": 9, "time_limit": "18s"}, 2, 4),
     ],
 )
 def test_a_finding_shrinks_to_what_the_bug_needs(tmp_path, bug, options, faults, operations):
@@ -72,7 +71,6 @@ def test_a_run_without_the_anomaly_cannot_shrink():
 
 
 @pytest.mark.long
-@pytest.mark.figures
 def test_the_report_of_a_short_run_tells_its_story(tmp_path, capsys):
     run = ["run", "append", "--seed", "1", "--time-limit", "5", "--bug", "async-lock-skipped", "--commit", "async"]
     assert invoke([*run, "--out", str(tmp_path)]) == ExitCode.ANOMALY

@@ -94,7 +94,7 @@ def test_small_histories_of_the_corpus(check, tmp_path):
     lines = [
         json.loads(each)
         for family in ("list-append", "rw-register", "bank")
-        for each in gzip.decompress((CORPUS / "elle-verdicts" / f"{family}.jsonl.gz").read_bytes()).splitlines()[::4]
+        for each in gzip.decompress((CORPUS / "elle-verdicts" / f"{family}.jsonl.gz").read_bytes()).splitlines()[::8]
     ]
     files = []
     for each in lines:

@@ -58,6 +58,7 @@ def check(capsys):
     return call
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["register", "kv", "list-append"])
 def test_every_line_is_read_and_the_kind_is_detected(kind):
     for path in files_of(kind):

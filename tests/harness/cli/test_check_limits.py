@@ -184,6 +184,7 @@ def test_the_limit_is_cpu_time():
     assert run_limited(Limits(seconds=0.2), busy) == ("cpu time", [b"begun"])
 
 
+@pytest.mark.long
 def test_a_process_that_uses_no_cpu_is_stopped_too(monkeypatch):
     monkeypatch.setattr(subprocess_limits, "PATIENCE", 5)
 
@@ -283,6 +284,7 @@ def test_a_killed_checker_process_is_reported(endless):
     assert "Traceback" not in err
 
 
+@pytest.mark.long
 def test_the_checker_process_ends_with_its_parent(endless):
     process = start(endless)
     child = child_of(process)

@@ -205,6 +205,7 @@ def test_a_file_that_is_not_a_history_is_an_error(qq, tmp_path, damage):
     assert done.stderr.count("\n") == 1
 
 
+@pytest.mark.long
 def test_a_truncated_history_is_judged_with_a_warning(qq, finished_run, tmp_path):
     whole = (finished_run / "history.jsonl").read_bytes()
     file = tmp_path / "half.jsonl"
@@ -236,6 +237,7 @@ def test_a_read_only_folder_is_an_environment_error(qq, tmp_path):
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.long
 def test_an_unreachable_pd_is_an_environment_error(qq):
     done = qq("run", "bank", "--cluster", "pd://127.0.0.1:1", *TIKV_CLIENT, "--time-limit", "2")
     assert done.returncode == ExitCode.ENVIRONMENT
@@ -287,7 +289,7 @@ def test_an_interrupted_import_has_the_exit_code_of_an_interruption(qq, tmp_path
 @pytest.mark.long
 def test_an_anomaly_takes_precedence_over_an_interruption(tmp_path):
     bug = ["--nemesis", "none", "--bug", "skip-write-conflict", "--locks", "optimistic"]
-    code, _, _ = interrupt(tmp_path, bug, 2_000_000)
+    code, _, _ = interrupt(tmp_path, bug, 300_000)
     assert code == ExitCode.ANOMALY
 
 

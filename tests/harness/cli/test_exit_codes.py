@@ -78,6 +78,7 @@ def test_a_result_that_cannot_be_written_is_an_environment_error_unless_there_is
     assert call(BROKEN, ">/dev/full")[0] == ExitCode.ANOMALY
 
 
+@pytest.mark.long
 def test_what_the_terminal_cannot_encode_is_escaped(tmp_path):
     file = tmp_path / "é\udcff.txt"
     file.write_bytes(Path(VALID[1]).read_bytes())

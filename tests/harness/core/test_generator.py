@@ -103,6 +103,7 @@ def test_a_late_operation_does_not_end_a_concurrent_generator():
     assert fs(history) == ["read"] * 4
 
 
+@pytest.mark.long
 def test_stagger_keeps_its_rate_and_depends_only_on_the_seed():
     def run(seed: int) -> list[int]:
         history = simulate(

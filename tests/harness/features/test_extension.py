@@ -30,6 +30,7 @@ def carry_out(folder, *, extends, **options):
     return History.load(run.path), main_phase_coverage(check_of(plan.spec), run)
 
 
+@pytest.mark.long
 def test_a_run_with_few_operations_goes_on_until_they_are_enough(tmp_path):
     history, coverage = carry_out(tmp_path, extends=False, seed=3, rate=2.6)
     assert coverage.valid == "unknown"

@@ -75,6 +75,7 @@ def reads_in(path, text):
     return sorted(f"if {name}" if node in in_condition else name for node, name in found)
 
 
+@pytest.mark.long
 def test_only_a_feature_reads_its_option():
     paths = [file.relative_to(ROOT).as_posix() for folder in FOLDERS for file in (ROOT / folder).rglob("*.py")]
     found = {path: reads for path in paths if (reads := reads_in(path, (ROOT / path).read_text()))}

@@ -104,6 +104,7 @@ def test_a_malformed_history_is_one_clear_error(tmp_path, content, words):
     refuses(tmp_path, content, *words)
 
 
+@pytest.mark.long
 def test_a_line_of_a_gigabyte_is_not_read(tmp_path):
     path = tmp_path / "long.jsonl"
     path.write_bytes(GOOD + b"{")
@@ -140,7 +141,7 @@ def test_folders_without_a_history_are_errors(tmp_path):
 
 @pytest.mark.long
 def test_a_truncated_history_keeps_all_complete_lines(tmp_path):
-    ops = random_ops(1, 12)
+    ops = random_ops(1, 6)
     record_all(tmp_path, ops, ENCODER)
     content = (tmp_path / "history.jsonl").read_bytes()
     starts = [0, *(at + 1 for at, byte in enumerate(content) if byte == 10)]

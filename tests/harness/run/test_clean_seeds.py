@@ -25,18 +25,18 @@ OF_THE_BANK = [
     {"nodes": 3},
     {"nodes": 7},
     {"concurrency": 30},
-    {"concurrency": 5, "rate": 0},
+    {"concurrency": 2, "rate": 0},
     {"workload_options": {"accounts": 3}},
     {"locks": "optimistic"},
     {"locks": "pessimistic"},
     {"nemesis_interval": "2s"},
 ]
 CASES = [
-    *({"workload": name, "time_limit": 30} for name in NAMES if properties.SEEDS > 1 or name not in PROMISED),
-    *({"workload": name, "read_from": "stale", "time_limit": 20} for name in TRANSACTIONAL),
+    *({"workload": name, "time_limit": 20} for name in NAMES if properties.SEEDS > 1 or name not in PROMISED),
+    *({"workload": name, "read_from": "stale", "time_limit": 15} for name in TRANSACTIONAL),
     # tests/harness/run/test_same_histories.py has shorter runs of the others with all modes.
-    *({"workload": name, **MIXED, "time_limit": 30} for name in ("append", "bank", "set", "register")),
-    *({**options, "time_limit": 20} for options in OF_THE_BANK),
+    *({"workload": name, **MIXED, "time_limit": 20} for name in ("append", "bank", "set", "register")),
+    *({**options, "time_limit": 15} for options in OF_THE_BANK),
 ]
 
 

@@ -92,6 +92,7 @@ def places():
     return found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("use", "edges"), [("read", MAY_READ), ("replace", MAY_REPLACE)])
 def test_only_the_edges_read_derived_fields_or_change_a_spec(places, use, edges):
     inside = [place for place in places[use] if not place.startswith(edges)]

@@ -33,7 +33,13 @@ MIXED = {"locks": "mixed", "commit": "mixed", "read_from": "mixed"}
 SERVICE = {"target": "asgi:examples.payments.app:app", "mapping": "examples/payments/payments.toml"}
 
 
-@pytest.mark.parametrize("workload", sorted(WORKLOADS.keys() - {"placement", "raw"}))  # which are not simulated
+SIMULATED = sorted(WORKLOADS.keys() - {"placement", "raw"})
+SLOW = {"escrow", "http", "ingest", "ledger", "recovery"}
+
+
+@pytest.mark.parametrize(
+    "workload", [pytest.param(name, marks=[pytest.mark.long] * (name in SLOW)) for name in SIMULATED]
+)
 def test_a_workload_under_all_faults_is_valid_and_has_its_digest(judged, workload):
     options = SERVICE if workload == "http" else MIXED if WORKLOADS[workload].has_transactions else {}
     results, _ = judged(workload=workload, seed=7, nemesis="all", time_limit=15, **options)

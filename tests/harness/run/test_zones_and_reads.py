@@ -26,6 +26,7 @@ from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "edge-gate.toml"
+SHORT, LONG = 'time-limit = "12s"', 'time-limit = "24s"\nepoch-size = 200'
 SPLITS = [b"b", b"c", b"d", b"e"]
 
 
@@ -164,17 +165,17 @@ def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("length", ['time-limit = "12s"', 'time-limit = "24s"\nepoch-size = 200'])
 @pytest.mark.parametrize(
     "case",
     [
-        (("", ""), ExitCode.VALID, "1 valid"),
-        (('trips = "60ms"', 'trips = "200ms"'), ExitCode.ANOMALY, "stale-read-p99 < 200ms, but it was"),
-        (('from = "stale"', 'from = "leader"'), ExitCode.UNKNOWN, "no such read was measured"),
+        (SHORT, ("", ""), ExitCode.VALID, "1 valid"),
+        (LONG, ("", ""), ExitCode.VALID, "1 valid"),
+        (LONG, ('trips = "60ms"', 'trips = "200ms"'), ExitCode.ANOMALY, "stale-read-p99 < 200ms, but it was"),
+        (SHORT, ('from = "stale"', 'from = "leader"'), ExitCode.UNKNOWN, "no such read was measured"),
     ],
 )
-def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, length, case):
-    change, code, words = case
+def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, case):
+    length, change, code, words = case
     shorter = EXAMPLE.read_text().replace('"1-3"', '"1"').replace('time-limit = "60s"', f"{length}\nrate = 20")
     (tmp_path / "gate.toml").write_text(shorter.replace(*change))
     assert run_gate(tmp_path / "gate.toml", {"out": str(tmp_path)}, None) == code

@@ -161,6 +161,7 @@ def test_a_dead_client_process_is_replaced(tmp_path, f, word):
     assert [op.process for op in ops] == [0, 0, 0, 0, 1, 1, 1, 1]
 
 
+@pytest.mark.long
 def test_a_dead_client_process_ends_only_its_own_operations(tmp_path):
     generator = gen.any_of(gen.limit(gen.repeat("nap", 0.3), 5), gen.limit(gen.repeat("leave", 0.1), 1))
     _, ops = run(tmp_path, generator, concurrency=6)

@@ -312,6 +312,7 @@ def test_errors_in_long_files_name_the_line(seed):
     refuses(b"; why\n" * 1000 + b"".join(lines), "line 1201: the index is 199")
 
 
+@pytest.mark.long
 def test_an_operation_of_a_gigabyte_is_not_read(tmp_path):
     path = tmp_path / "long.edn"
     path.write_bytes(b'{:type :invoke, :value "')

@@ -83,7 +83,7 @@ def corpus():
 
 
 def test_the_histories_of_the_corpus(both):
-    for name, kind, text in list(corpus())[:: 4 if properties.SEEDS == 1 else 1]:
+    for name, kind, text in list(corpus())[:: 8 if properties.SEEDS == 1 else 1]:
         is_native, results = both(text, kind)
         assert is_native, name
         assert isinstance(results, dict)

@@ -306,6 +306,7 @@ def test_a_process_with_several_operations_at_a_time_becomes_several():
     assert "row 3" in found.reading.assumed[0]
 
 
+@pytest.mark.long
 def test_the_order_claims_no_more_than_the_times():
     """All pairs of operations in random tables, with a clock of few ticks."""
     for seed in range(200):
