@@ -137,7 +137,7 @@ def test_a_project_may_have_folders_of_the_same_names(installed, tmp_path):
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST", "PYTHONPATH"))}
     command = [installed, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
     done = subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, check=False)
-    assert "6 passed" in done.stdout, done.stdout + done.stderr  # five seeds and the own folders
+    assert "3 passed" in done.stdout, done.stdout + done.stderr  # two seeds and the own folders
 
 
 @pytest.mark.long
