@@ -132,8 +132,7 @@ def test_the_election_of_another_fault_restarts_no_store():
     assert not stage.rules
 
 
-def test_a_follower_gets_entries_again_so_that_it_asks_for_its_snapshot(monkeypatch):
-    monkeypatch.setattr(raft_triggers, "LAG_S", 0.01)
+def test_a_follower_gets_entries_again_so_that_it_asks_for_its_snapshot():
     stage = Stage()
     assert stage.perform("raft-slow-disk", when="snapshot", lagging=True, store="receiver")[1].verified
     assert stage.steps == ["watch", "lose", "end lose", "slowed kv3", "release", "undo"]

@@ -84,7 +84,7 @@ def test_partial_commits_are_reported_as_client_anomalies_only(fake_cluster, tmp
     anomalies = summary["anomalies"]
     assert {anomaly["name"] for anomaly in anomalies} == {"half-commit"}
     explanations = [anomaly["explanation"] for anomaly in anomalies]
-    assert any("nothing of it is there" not in text for text in explanations)  # as it is after a dropped commit
+    assert any("nothing of it is there" not in text for text in explanations)  # a dropped prewrite leaves a part
     assert "Client anomaly" in Path(summary["report"]).read_text()
 
     lines = [json.loads(line) for line in (Path(summary["run"]) / "history.jsonl").read_text().splitlines()]
