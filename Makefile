@@ -28,7 +28,7 @@ help:
 	@echo "make scripts    lint and types of the report's scripts; part of test-long"
 	@echo "make docs       write the tables of the manual that come from the code"
 	@echo "make site       build/site/: the manual with search; fails on a broken link"
-	@echo "make pictures   take the screenshots of the manual; needs Chromium"
+	@echo "make pictures   take the screenshots in Chromium; RUN=FOLDER: that of the README"
 	@echo "make bench      the benchmarks"
 	@echo "make wheels     dist/: a wheel with client-go for each platform, one without"
 	@echo "make lock       renew the versions in requirements/"
@@ -137,7 +137,7 @@ site: $(SITE_VENV)/.ready
 	@echo "The search needs a server: python3 -m http.server --bind 127.0.0.1 --directory build/site"
 
 pictures: $(READY)
-	$(BIN)/python -m tests.project.pictures
+	$(BIN)/python -m tests.project.pictures $(if $(RUN),"$(RUN)")
 
 bench: $(READY)
 	$(BIN)/python benchmarks/run_all.py

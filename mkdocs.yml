@@ -112,6 +112,7 @@ nav:
       - explanation/clients.md
       - explanation/simulation.md
       - explanation/deep-runs.md
+      - explanation/scores.md
       - explanation/what-was-tried.md
   - Findings: findings.md
   - Other systems:

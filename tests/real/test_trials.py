@@ -1,5 +1,7 @@
 """What ``make test-real`` runs, and how it judges a run. The runs here are stored ones of a real TiKV."""
 
+import re
+
 import msgspec
 import pytest
 
@@ -75,5 +77,6 @@ def test_the_table():
 
 def test_the_table_in_the_docs_has_every_trial():
     page = (ROOT / "docs/explanation/what-was-tried.md").read_text()
-    rows = page[page.index("| versions ") :].partition("\n\n")[0].splitlines()[2:]
-    assert [row.split("|")[2].strip() for row in rows] == [*TRIALS, "all"]
+    rows = page[page.index("| trials ") :].partition("\n\n")[0].splitlines()[2:]
+    named = [name for row in rows for name in re.findall(r"`([\w-]+)`", row.split("|")[1])]
+    assert sorted(named) == sorted(TRIALS)
