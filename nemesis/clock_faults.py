@@ -125,7 +125,6 @@ class ClockStep(LastingFault):
     wording = ClockSkew.wording
     needs = ("step_monotonic", "partition")
     aims_at = (("region-leader", 1),)
-    beyond_assumptions = True
     recovery_ms = (2_000, 4_000, 8_000)
     parameters = (Parameter("back_ms", whole_number(1, MOST_MS), default=60_000),)
     steps_ms: ClassVar[tuple[int, ...]] = (20_000, 30_000, 45_000, 60_000)  # to draw from

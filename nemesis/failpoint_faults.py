@@ -14,7 +14,7 @@ from quorumquake.cluster.api.faults import Failpoint
 from quorumquake.harness.config.option_types import NAMES, whole_number
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.history.faults import FAILPOINT_PANIC
+from quorumquake.harness.history.fault_table import FAILPOINT_PANIC
 from quorumquake.nemesis.effects import Armed
 from quorumquake.nemesis.fault import Injection, LastingFault, Parameter
 from quorumquake.nemesis.process_faults import Kill

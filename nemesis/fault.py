@@ -18,6 +18,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.replaced import Replaced, warn_replaced
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.nemesis.effects import Effect
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.targets import (
@@ -115,7 +116,7 @@ class Fault(ABC):
         needs_one_of: further entries, of which it requires one and uses all that are available.
         needs_roles: the roles that the cluster's nodes must have.
         aims_at: how ``draw`` chooses the targets, each way with its weight; empty if the fault has no targets to draw.
-        beyond_assumptions: whether it exceeds what TiKV promises to survive.
+        beyond_assumptions: whether it exceeds what TiKV promises to survive. Built-in kinds have it from their row.
         in_all: whether ``--nemesis all`` includes it, unless it is beyond the assumptions. False: only its name does.
         tried_again: whether an attempt that failed is followed by another one.
         needs_majority: whether it starts and stops only while a majority of each role is connected.
@@ -155,9 +156,11 @@ class Fault(ABC):
     script = Replaced("fixed_times")
 
     def __init_subclass__(cls, **arguments: Any) -> None:
-        """Give a subclass that uses the first release's method names the current names too, with a warning."""
+        """Apply the row of a subclass's kind, and give methods of the first release their current names too."""
         super().__init_subclass__(**arguments)
         given = vars(cls)
+        if "beyond_assumptions" not in given and kind_row(given.get("kind", "")).beyond_assumptions:
+            cls.beyond_assumptions = True
         if ("inject" in given and "resolve" not in given) or ("strike" in given and "perform" not in given):
             for old, today in _FIRST_NAMES.items():
                 if old in given and today not in given:

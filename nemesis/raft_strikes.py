@@ -20,7 +20,6 @@ from quorumquake.cluster.api.raft import (
 from quorumquake.harness.config.option_types import choice, whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.faults import RAFT_POWER_LOSS, RAFT_SLOW_DISK
 from quorumquake.nemesis.churn import attempt, spare_border
 from quorumquake.nemesis.effects import Dead, Effect, Paused, Severed, Slowed, Stalled
 from quorumquake.nemesis.fault import Parameter
@@ -170,7 +169,7 @@ class TriggeredPartition(Triggered):
 class TriggeredPowerLoss(Triggered):
     """A store is killed, loses what it has not synced, and starts again."""
 
-    kind = RAFT_POWER_LOSS
+    kind = "raft-power-loss"
     needs = (RELAY_RAFT, "cut_power")
     parameters = (*Triggered.parameters, Parameter("stall_ms", whole_number(0, LONGEST_MS), default=0))
     first_percent = 60
@@ -236,7 +235,7 @@ class TriggeredPause(Triggered):
 class TriggeredSlowDisk(Triggered):
     """A store's disk is slow when the held messages arrive, so that clients meet it in the middle of a change."""
 
-    kind = RAFT_SLOW_DISK
+    kind = "raft-slow-disk"
     needs = (RELAY_RAFT, "slow_disk")
     first_percent = 25
     lasts_ms = (3_000,)
@@ -251,15 +250,3 @@ class TriggeredSlowDisk(Triggered):
     def effects(self, store: str, topology: Topology) -> list[Effect]:  # noqa: ARG002
         """Return the effect that slows the store's disk."""
         return [Slowed(store, self.IOPS)]
-
-
-TRIGGERED: Final = (
-    TriggeredHold(),
-    TriggeredHandOver(),
-    RestartInLease(),
-    TriggeredKill(),
-    TriggeredPartition(),
-    TriggeredPowerLoss(),
-    TriggeredPause(),
-    TriggeredSlowDisk(),
-)

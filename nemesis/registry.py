@@ -1,8 +1,12 @@
-"""The nemeses: the names that ``--nemesis`` takes, and the faults behind each name."""
+"""The nemeses: the names that ``--nemesis`` takes, and the faults behind each name.
+
+``harness.history.fault_table`` lists them.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from importlib import import_module
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -12,21 +16,9 @@ from quorumquake.harness.config.option_types import NONE
 from quorumquake.harness.core.errors import EnvironmentFailure, unknown_name
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.replaced import warn_replaced
-from quorumquake.nemesis.admin_faults import LeaderTransfer, Merge, PdTransfer, RegionTransfer, Shuffle, Split
-from quorumquake.nemesis.aimed_faults import DeafLeader, LateHeir, OpenLocks
-from quorumquake.nemesis.churn import Churn
-from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline, LateCommit, LostCommit, LostReply, Stall
-from quorumquake.nemesis.clock_faults import ClockDrift, ClockSkew, ClockStep, StaleLease
-from quorumquake.nemesis.disk_faults import DiskFull, DiskSlow, DiskStall, PowerLoss, StorePowerLoss
+from quorumquake.harness.history.fault_table import TABLE, KindRow
 from quorumquake.nemesis.effects import Commanded
-from quorumquake.nemesis.failpoint_faults import FailpointDelay, FailpointPanic
 from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Wording
-from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
-from quorumquake.nemesis.network_faults import Degrade, Delay, Partition, ZoneLoss
-from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
-from quorumquake.nemesis.raft_faults import DisturbedMessages
-from quorumquake.nemesis.raft_strikes import TRIGGERED
-from quorumquake.nemesis.request_faults import Requests
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.targets import FaultParams
 
@@ -109,54 +101,16 @@ class _WithOwn(dict[str, T]):
         return self[name] if name in self else default  # noqa: SIM401
 
 
-_BUILT_IN: Final = {
-    nemesis.name: nemesis
-    for nemesis in (
-        Nemesis("partition", "servers cannot reach each other; clients reach all of them", (Partition(),)),
-        Nemesis("kill", "processes are killed, and start again from their disks", (Kill(),)),
-        Nemesis("stop", "processes are stopped by SIGTERM, and start again", (Stop(),)),
-        Nemesis("pause", "processes are frozen for a while", (Pause(),)),
-        Nemesis(CLOCK, "wall clocks jump; clocks run fast or slow by up to 2 %", (ClockSkew(), ClockDrift())),
-        Nemesis("network", "messages are lost, delayed, repeated, reordered or throttled", (Degrade(),)),
-        Nemesis("pd", "PD changes its leader", (PdTransfer(),)),
-        Nemesis(
-            "schedule",
-            "region leaders and replicas move, regions split and merge",
-            (LeaderTransfer(), Split(), RegionTransfer(), Merge(), Shuffle()),
-        ),
-        Nemesis(
-            "membership",
-            "all nodes restart one after another; a store joins and leaves again",
-            (RollingRestart(), StoreReplacement()),
-        ),
-        Nemesis("client-kill", "client processes are killed in the middle of a commit", (ClientKill(),)),
-        Nemesis(
-            CONNECTION_CUT,
-            "connections of clients break or stall during a commit",
-            (LostCommit(), LostReply(), LateCommit(), Stall()),
-        ),
-        Nemesis("commit-deadline", "some commits get a deadline of about their own duration", (CommitDeadline(),)),
-        Nemesis("requests", "single requests are delayed, lost or late; transactions are abandoned", (Requests(),)),
-        Nemesis(
-            "aimed",
-            "links are slow and requests wait just while a region changes",
-            (DeafLeader(), LateHeir(), OpenLocks()),
-        ),
-        Nemesis(CLIENT_PARTITION, "the clients lose one store, or PD", (ClientPartition(),)),
-        Nemesis("power-loss", "processes are killed, and lose what they have not synced", (PowerLoss(),)),
-        Nemesis("store-power-loss", "the same for the stores, but not for PD", (StorePowerLoss(),)),
-        Nemesis("disk-stall", "writes to a disk wait", (DiskStall(),)),
-        Nemesis("disk-slow", "a disk takes only a few writes a second", (DiskSlow(),)),
-        Nemesis("disk-full", "a disk fills into the reserve, then to the end", (DiskFull(),)),
-        Nemesis("delay", "messages are late, also on a kernel without netem", (Delay(),)),
-        Nemesis("zone-loss", "all servers of a zone are killed or cut off; needs --zones", (ZoneLoss(),)),
-        Nemesis("clock-beyond", "monotonic clocks step back: more than TiKV promises to survive", (ClockStep(),)),
-        Nemesis("stale-lease", "a leader is cut off, and then its monotonic clock goes back", (StaleLease(),)),
-        Nemesis(FAILPOINTS, "stores sleep or panic at failpoints of their build", (FailpointDelay(), FailpointPanic())),
-        Nemesis(RAFT, "single Raft messages are lost or late, and trigger faults", (DisturbedMessages(), *TRIGGERED)),
-        Nemesis(CHURN, "regions split, move and merge all the time", (Churn(),)),
-    )
-}
+def _fault_of(row: KindRow) -> Fault:
+    """Make the fault of a kind, from the class in the module that its row names."""
+    module = import_module(f"{__package__}.{row.module}")
+    for each in vars(module).values():
+        if isinstance(each, type) and issubclass(each, Fault) and vars(each).get("kind") == row.name:
+            return each()
+    raise LookupError(f"{module.__name__} has no fault with the kind {row.name!r}: correct its row in the table")
+
+
+_BUILT_IN: Final = {row.name: Nemesis(row.name, row.summary, tuple(map(_fault_of, row.kinds))) for row in TABLE}
 NEMESES: Final[Mapping[str, Nemesis]] = _WithOwn(lambda name: Nemesis(name, "", (Own(name),)), _BUILT_IN)
 FAULTS: Final[Mapping[str, Fault]] = _WithOwn(Own, {f.kind: f for nemesis in NEMESES.values() for f in nemesis.faults})
 

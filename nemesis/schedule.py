@@ -21,6 +21,7 @@ from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.replaced import Replaced, replaces
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.history.fault_table import TABLE
 from quorumquake.nemesis.fault import Fault, LastingFault
 from quorumquake.nemesis.raft_strikes import TriggeredHold
 from quorumquake.nemesis.registry import CHURN, FAILPOINTS, FAULTS, NEMESES, RAFT, names_of
@@ -33,9 +34,8 @@ PROOF_NS = 100 * MILLISECOND  # what the simulated cluster needs to prove most f
 # The usual time until clients succeed again after a leader has gone, without and with the settings of --deep.
 ELECTION_NS: Final = 10 * SECOND
 QUICK_ELECTION_NS: Final = 6 * SECOND
-# What a disruptive fault takes besides that. A store needs 22 s to stop, and 40 s if PD has stopped before it.
-OUTAGE_NS: Final = 5 * SECOND
-SLOW_NS: Final = {"stop": 40 * SECOND, "membership": 70 * SECOND}
+OUTAGE_NS: Final = 5 * SECOND  # what a disruptive fault takes besides that, unless it is slow
+SLOW_NS: Final = {row.name: row.outage_s * SECOND for row in TABLE if row.outage_s}
 KIND_NS: Final = 2 * SECOND  # the least time from the start of one kind to that of the next
 CALM_END_NS: Final = 15 * SECOND
 # Only the nemeses up to this one get their time in a random order. A longer list would be shuffled differently, and a

@@ -8,9 +8,10 @@ import msgspec
 
 from quorumquake.cluster.api.raft import ANY_STORE, RaftTally
 from quorumquake.harness.core.text import listed
+from quorumquake.harness.history.fault_table import RAFT, nemesis_row
 from quorumquake.harness.history.faults import InjectedFault
 
-_KINDS: Final = "raft-"  # begins the kind of each such fault
+_KINDS: Final = {kind.name for kind in nemesis_row(RAFT).kinds}
 
 
 class _Recorded(RaftTally, frozen=True):
@@ -44,7 +45,7 @@ def raft_scope(fault: InjectedFault) -> RaftScope | None:
 
     It does not say so for a rule that takes a share of the messages of all regions, or that has counted no message.
     """
-    if not fault.kind.startswith(_KINDS) or fault.error is not None:
+    if fault.kind not in _KINDS or fault.error is not None:
         return None
     try:
         rule = msgspec.convert(fault.plan | fault.measured | fault.removal, _Recorded)

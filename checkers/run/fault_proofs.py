@@ -10,12 +10,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
+from quorumquake.harness.history.fault_table import TABLE
 from quorumquake.harness.history.faults import ERROR_IN_FORCE, InjectedFault
 from quorumquake.harness.history.request_notes import REQUEST_ROUND
 
 NEVER_VERIFIED: Final = "never_verified"  # the key in the details of the verdict
 _ALL: Final = "all"
-_CORE_OF_ALL: Final = ("partition", "kill", "pause")  # a run of ``all`` without them has tested too little
+_CORE_OF_ALL: Final = tuple(row.name for row in TABLE if row.is_core)
 
 
 class FaultProofs:

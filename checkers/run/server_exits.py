@@ -12,15 +12,19 @@ from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
-from quorumquake.harness.history.faults import BAD_DISK, FAILPOINT_PANIC, FULL_DISK, OF_DISKS, InjectedFault, faults_of
+from quorumquake.harness.history.fault_table import FAILPOINT_PANIC, kinds_where
+from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS, ServerExit
 
 SERVERS: Final = "servers"
 CRASH: Final = "server-crash"
 UNREADABLE: Final = "unreadable-data"
+_OF_DISKS: Final = kinds_where(lambda row: row.disk)
+_FULL_DISK: Final = kinds_where(lambda row: row.disk == "fills")
+_BAD_DISK: Final = kinds_where(lambda row: row.disk in ("hangs", "fills"))  # writes hang or fail
 # For each cause that a log can name, the faults that bring it about. TiKV takes failed writes for a hanging disk, too.
-_EXCUSES: Final = ((DISK_FULL, FULL_DISK), (DISK_HANGS, BAD_DISK))
+_EXCUSES: Final = ((DISK_FULL, _FULL_DISK), (DISK_HANGS, _BAD_DISK))
 _LATE_NS: Final = 10 * SECOND  # a process ends only after its disk has let it go
 
 
@@ -127,7 +131,7 @@ class DiskExits:
         No list of texts could name all kinds of damage. So the log need not name the damage, but it must not name
         another cause, and the last start must have failed on a sound disk.
         """
-        faults = self._on(ended.node, OF_DISKS)
+        faults = self._on(ended.node, _OF_DISKS)
         if not ended.is_hopeless or ended.node in self._full:
             return False
         if not any(fault.verified for fault in faults) or not all(fault.healed or fault.error for fault in faults):
@@ -139,12 +143,12 @@ class DiskExits:
         if not before or any(before[-1] < step.start_ns <= last_attempt for step in self._on(ended.node, [UPGRADE])):
             return False  # a new release may refuse sound data
         # TiKV can end without a word on a full disk. So if the log is silent, any fault in force may be the cause.
-        suspects = self._on(ended.node, BAD_DISK) if ended.cause_line else self._faults
+        suspects = self._on(ended.node, _BAD_DISK) if ended.cause_line else self._faults
         return not any(fault.start_ns <= last_attempt <= _last_in_force(fault) for fault in suspects)
 
     def last_fault_before(self, ended: ServerExit) -> int:
         """Return when the last fault of the server's disk before this exit began; without one, the exit's time."""
-        starts = [fault.start_ns for fault in self._on(ended.node, OF_DISKS) if fault.start_ns <= ended.time]
+        starts = [fault.start_ns for fault in self._on(ended.node, _OF_DISKS) if fault.start_ns <= ended.time]
         return max(starts, default=ended.time)
 
     def _on(self, node: str, kinds: Collection[str]) -> list[InjectedFault]:

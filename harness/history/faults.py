@@ -11,17 +11,10 @@ import numpy as np
 from quorumquake.harness.core.op import HEAL_ALL, REQUESTS, Op, label_of
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
+from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.foreign_faults import Span, spans_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_notes import Note, afterwards_in, request_words
-
-EXCEEDS_ASSUMPTIONS = frozenset({"clock-step", "stale-lease"})  # kinds that the system does not promise to survive
-FULL_DISK = ("disk-full",)  # the kinds that fill a disk, those under which writes hang or fail, and all of disks
-RAFT_SLOW_DISK = "raft-slow-disk"
-BAD_DISK = ("disk-stall", "disk-slow", RAFT_SLOW_DISK, *FULL_DISK)
-RAFT_POWER_LOSS = "raft-power-loss"
-OF_DISKS = ("power-loss", "store-power-loss", RAFT_POWER_LOSS, *BAD_DISK)
-FAILPOINT_PANIC = "failpoint-panic"
 
 # The measurement at the removal of a fault that says why it was not in force all the time.
 ERROR_IN_FORCE = "error_while_in_force"
@@ -95,7 +88,7 @@ class InjectedFault(msgspec.Struct):
     @property
     def exceeds_assumptions(self) -> bool:
         """Whether the system does not promise to survive such a fault."""
-        return self.kind in EXCEEDS_ASSUMPTIONS
+        return kind_row(self.kind).beyond_assumptions
 
 
 def faults_of(history: History) -> list[InjectedFault]:

@@ -35,7 +35,7 @@ from quorumquake.harness.config.options import RUN, UNNAMED_HOSTS, RunOptions
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.history.faults import OF_DISKS
+from quorumquake.harness.history.fault_table import kind_row, needs_disks
 from quorumquake.nemesis.registry import (
     ALL,
     CHURN,
@@ -155,8 +155,8 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     if options.docker is None:
         cluster = DockerCluster.existing(options.cluster_choice.place, options.used_library)
     else:
-        names = (*options.nemesis, *(fault.kind for fault in options.faults or ()))
-        disks = options.docker.disks or any(name in OF_DISKS for name in names)
+        has_disk_fault = any(kind_row(fault.kind).disk for fault in options.faults or ())
+        disks = options.docker.disks or has_disk_fault or any(map(needs_disks, options.nemesis))
         servers = dataclasses.replace(options.docker, disks=disks)
         if (say := _ON_ASSUMPTION.get()) and not engine_answers():
             say(ASSUMED)

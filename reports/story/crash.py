@@ -8,6 +8,7 @@ from typing import Final
 
 from quorumquake.harness.core.text import instant, printable
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.faults import InjectedFault, in_force
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.node_logs import NodeLogs
@@ -35,9 +36,8 @@ def add_crash(story: Story, end: ServerExit, faults: Sequence[InjectedFault], lo
     story.steps = [event.step(is_central=True) for event in region_events(lines)[-_EVENTS:]]
     recent = in_force(faults, end.time - _BEFORE_NS, end.time)
     story.touching, story.coinciding = split_faults(recent[::-1], regions, [end.node])
-    losses = [
-        each for each in recent if each.kind.endswith("power-loss") and end.node in each.targets and each.verified
-    ]
+    on_node = [each for each in recent if end.node in each.targets and each.verified]
+    losses = [each for each in on_node if kind_row(each.kind).disk == "loses-power"]
     if losses and end.failed_starts:
         when = instant(losses[-1].start_ns)
         story.observed = [f"{end.node} had lost power at {when}, which discards all writes that it had not synced."]

@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from quorumquake.checkers.incidents.coincidences import fault_sentence
+from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.request_notes import REQUEST_ROUND
 from quorumquake.harness.history.traced_request import TracedRequest
@@ -14,15 +15,6 @@ from quorumquake.reports.story.model import StoryFault
 from quorumquake.reports.story.steps import injected_words
 
 _REGION_FIELDS: Final = ("region", "new_region", "into")  # of a fault's measurements
-# These wait for an event of one region, and then hit a whole store.
-_OF_WHOLE_STORES: Final = (
-    "raft-kill",
-    "raft-partition",
-    "raft-power-loss",
-    "raft-pause",
-    "raft-restart",
-    "raft-slow-disk",
-)
 
 
 def request_faults(record: Record, cited: Sequence[TracedRequest]) -> list[StoryFault]:
@@ -45,7 +37,7 @@ def split_faults(
     others: list[StoryFault] = []
     for fault in faults:
         aimed_at = _regions_of(fault)
-        hits_stores = not aimed_at or fault.kind in _OF_WHOLE_STORES
+        hits_stores = not aimed_at or kind_row(fault.kind).hits_whole_store
         described = StoryFault(fault.kind, fault_sentence(fault))
         if own := [region for region in aimed_at if region in regions]:
             of_regions.append(StoryFault(fault.kind, f"{described.sentence.removesuffix('.')} (region {own[0]})."))

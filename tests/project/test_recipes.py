@@ -38,6 +38,10 @@ def commands(section):
     return [line.split()[1:] for line in section.splitlines() if line.startswith("    quorumquake ")]
 
 
+def pytest_commands(section):
+    return [shlex.split(line)[1:] for line in section.splitlines() if line.startswith("    .venv/bin/pytest ")]
+
+
 def patched(text, diff):
     lines = diff.splitlines(keepends=True)
     old = "".join(line[1:] for line in lines if line[0] in " -")
@@ -52,6 +56,12 @@ def tree(tmp_path):
     shutil.copytree(ROOT / "quorumquake", tmp_path / "quorumquake", symlinks=True)
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     return tmp_path
+
+
+def copy(tree, *names):
+    for name in names:
+        (tree / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, tree / name)
 
 
 def follow(tree, section):
@@ -97,10 +107,8 @@ def test_the_recipe_for_a_workload_works(tree):
     assert "duplicated" in {anomaly["name"] for anomaly in results(broken)["anomalies"]}
     assert (tree / "runs" / "queue" / "latest" / "report.html").is_file()
     _lint(tree, "workloads/queue.py")
-    for name in ("tests/workloads/saboteurs.py", "tests/workloads/test_saboteurs.py", "docs/reference/workloads.md"):
-        (tree / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(ROOT / name, tree / name)
-    [command] = [shlex.split(line)[1:] for line in section.splitlines() if line.startswith("    .venv/bin/pytest ")]
+    copy(tree, "tests/workloads/saboteurs.py", "tests/workloads/test_saboteurs.py", "docs/reference/workloads.md")
+    [command] = pytest_commands(section)
     test = python(tree, "-m", "pytest", "-p", "no:cacheprovider", *command)
     assert "1 passed" in test.stdout, test.stdout + test.stderr
     assert f"| `queue` |{' invalid |' * 6} unknown |" in test.stdout.replace("¹", "")
@@ -114,7 +122,16 @@ def test_the_recipe_for_a_fault_works(tree):
     assert "bounce" in (tree / "runs" / "bank" / "latest" / "history.jsonl").read_text()
     assert plan.returncode == 0
     assert {"bounce", "partition"} <= set(plan.stdout.split())
-    _lint(tree, "nemesis/bounce.py", "nemesis/registry.py")
+    _lint(tree, "nemesis/bounce.py", "harness/history/fault_table.py")
+
+    assert "\n    make docs\n" in section
+    [command] = pytest_commands(section)
+    copy(tree, *command, "tests/project/reference_tables.py", "docs/reference/faults.md")
+    assert python(tree, "-m", "tests.project.reference_tables").returncode == 0
+    assert "| `bounce` |" in (tree / "docs/reference/faults.md").read_text()
+    test = python(tree, "-m", "pytest", "-v", "-p", "no:cacheprovider", *command)
+    assert test.returncode == 0, test.stdout + test.stderr
+    assert "sentence_of_its_own[bounce] PASSED" in test.stdout
 
 
 def test_the_recipe_for_a_checker_works(tree):

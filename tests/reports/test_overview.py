@@ -10,9 +10,7 @@ from quorumquake.checkers.run.stats import by_kind
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.faults import EXCEEDS_ASSUMPTIONS
 from quorumquake.harness.history.history import History
-from quorumquake.nemesis.registry import FAULTS, beyond_assumptions
 from quorumquake.reports.statistics import Overview, overview
 from tests.support.properties import examples
 
@@ -114,7 +112,3 @@ def test_statistics_agree_with_a_simple_count(given: list[tuple[int, int, Any]])
     marks = [min(begin for begin, *_ in given), *times, max(begin + took for begin, took, _ in given)]
     longest = max(b - a for a, b in pairwise(marks))
     assert (found.longest_outage.length if found.longest_outage else 0) == longest
-
-
-def test_report_and_nemesis_agree_on_faults_that_exceed_the_assumptions():
-    assert {kind for kind in FAULTS if beyond_assumptions(kind)} == EXCEEDS_ASSUMPTIONS

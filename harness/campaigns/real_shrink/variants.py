@@ -17,7 +17,7 @@ from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import StreamsChecks
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.history.faults import RAFT_POWER_LOSS, RAFT_SLOW_DISK
+from quorumquake.harness.history.fault_table import TABLE, needs_disks
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.fault_planning import make_schedule, topology_of
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
@@ -50,7 +50,8 @@ _WITHOUT_SETTING: Final = {
     "change-feed": False,
     "deep": False,
 }
-_NEED_DISKS: Final = frozenset((RAFT_POWER_LOSS, RAFT_SLOW_DISK))  # their nemesis alone gives the nodes none
+# The kinds that need disks, although their nemesis alone gives the nodes none.
+_NEED_DISKS: Final = {kind.name for row in TABLE if not needs_disks(row.name) for kind in row.kinds if kind.disk}
 _RELEASE: Final = re.compile(r"v?(\d+\.\d+\.\d+)")
 
 

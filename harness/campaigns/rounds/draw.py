@@ -21,8 +21,9 @@ from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import CLIENT, SERVERS
 from quorumquake.harness.core.rng import Stream, Streams, by_weight
+from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.harness.run.asked import read_asked_run
-from quorumquake.nemesis.registry import CHURN, FAILPOINTS, NEMESES, RAFT
+from quorumquake.nemesis.registry import CHURN, NEMESES, RAFT
 from quorumquake.workloads.parts.hot_account import HOT_NEEDS, LONG_RUN
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
@@ -52,18 +53,6 @@ OF_WORKLOADS: Final[Mapping[str, Choices]] = {
 # Most of TiKV's bugs were in splits, merges and snapshots, and needed a late message as well.
 LEADING: Final = by_weight({(RAFT, CHURN): 4, (RAFT,): 1, (CHURN,): 1, (): 2})
 _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leading ones
-# A nemesis that is not listed has the weight 1. These change leaders, lose state or disturb transactions.
-_WEIGHTS: Final = {
-    "kill": 5,
-    "partition": 4,
-    "requests": 4,
-    "aimed": 3,
-    "store-power-loss": 3,
-    "schedule": 3,
-    "pause": 2,
-}
-# Failpoints need a special build, a power loss keeps finding one bug of PD (docs/findings.md), and rounds lack zones.
-_NOT_USUAL: Final = (FAILPOINTS, "power-loss", "zone-loss")
 
 _PROGRAMS_EVERY: Final = 6  # rounds; about that share of TiKV's past bugs needed only the transactional API
 _FIT_PROGRAMS: Final = {*SERVERS, "client-anomalies", "known"}  # any other option asks for a workload
@@ -86,7 +75,9 @@ _LONGEST_S: Final = 600  # several rounds make up for one very slow start, such 
 
 def usual_nemeses() -> tuple[str, ...]:
     """Return the nemeses from which a search draws without ``--nemesis``."""
-    return tuple(name for name, each in NEMESES.items() if not each.beyond_assumptions and name not in _NOT_USUAL)
+    return tuple(
+        name for name, each in NEMESES.items() if not each.beyond_assumptions and nemesis_row(name).is_explored
+    )
 
 
 def states_of(ended: Round) -> set[str]:
@@ -177,7 +168,7 @@ def _draw_nemeses(stream: Stream, nemeses: Sequence[str]) -> tuple[str, ...]:
     """Draw a few of the nemeses, in their given order. The result is empty only if there are none."""
     chosen = set(stream.choice(LEADING))
     leading = {name for names in LEADING for name in names}
-    further = {name: _WEIGHTS.get(name, 1) for name in nemeses if name not in leading}
+    further = {name: nemesis_row(name).weight for name in nemeses if name not in leading}
     for _ in range(min(stream.choice(_FURTHER_NEMESES), len(further))):
         name = stream.choice(by_weight(further))
         chosen.add(name)

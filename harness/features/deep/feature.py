@@ -27,6 +27,7 @@ from quorumquake.harness.feature import AddedFaults, CheckCase, Feature, Nemesis
 from quorumquake.harness.features.deep.padding import refuse_without_store
 from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds, SafePoint, WithCollection, collect
 from quorumquake.harness.history.columns import OK_CODE
+from quorumquake.harness.history.fault_table import TABLE
 from quorumquake.harness.history.history import History
 from quorumquake.nemesis.schedule_builder import ElectionTimes
 from quorumquake.workloads.parts.base import TxnWorkload
@@ -34,7 +35,7 @@ from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, HOT_NEEDS, 
 from quorumquake.workloads.parts.modes import Modes
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
-ADDED: Final = ("requests", "aimed", "store-power-loss", "raft", "churn")  # to the nemeses of ``all``, in Docker
+ADDED: Final = tuple(row.name for row in TABLE if row.in_deep)  # to the nemeses of ``all``, in Docker
 # With 8 accounts, the clients mostly wait for each other's locks, and one delayed request stops them all.
 _WIDER_WORKLOADS: Final = {"bank": {"accounts": 40, "total": 4000}}
 _TICKS_MS: Final = (200, 200, 200, 600)  # a restart fits into the long one's lease, but its elections take much time

@@ -8,7 +8,6 @@ import pytest
 
 from quorumquake.checkers.incidents.coincidences import coincidences
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
-from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.faults import InjectedFault
@@ -18,9 +17,6 @@ from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge_run
 from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS
-from quorumquake.nemesis.situation import Topology
-
-TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3"), keys=4, zones={"east": ("pd1", "kv1")})
 
 
 def sentence(kind, plan, targets=("kv5",), *, verified=True):
@@ -28,16 +24,6 @@ def sentence(kind, plan, targets=("kv5",), *, verified=True):
     fault = InjectedFault(kind, 2 * SECOND, 9 * SECOND, lasting, True, list(targets), plan, {}, verified)
     (found,) = coincidences([fault], 0, 10 * SECOND)
     return found
-
-
-@pytest.mark.parametrize("kind", [*FAULTS, "upgrade"])
-def test_each_kind_of_fault_has_a_sentence_of_its_own(kind):
-    for seed in range(30):
-        plan = FAULTS[kind].draw(Streams(seed)("plan"), TOPOLOGY) if kind in FAULTS else {}
-        for targets in (["kv5"], ["pd1", "kv5"], TOPOLOGY.servers):
-            words = sentence(kind, plan, targets)
-            assert re.fullmatch(r"[\w ,']+ (at 2\.0 s|from 2\.0 s to 9\.0 s)(, [\w ]+)?\.", words), words
-            assert "fault" not in words.lower()
 
 
 @pytest.mark.parametrize(

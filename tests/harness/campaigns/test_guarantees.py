@@ -181,8 +181,7 @@ def test_a_promise_says_what_its_runs_left_unchecked(ended):
     assert "A transfer is atomic across regions. No final read.\n" in printed
 
 
-def test_all_faults_have_a_wording_and_promises_name_existing_ones():
-    assert [kind for kind, fault in FAULTS.items() if not fault.wording] == []
+def test_promises_name_existing_faults():
     assert {kind for each in GUARANTEES for kind in each.faults} <= {*FAULTS, *WORKLOAD_FAULTS}
 
 

@@ -1,0 +1,217 @@
+"""The table of all nemeses and their kinds of faults.
+
+A fault's class in ``nemesis/`` says how to inject it. This table has the facts for everybody else, such as checkers,
+reports and searches. It lives here because checkers and reports cannot import ``nemesis/``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final, Literal, NamedTuple
+
+from quorumquake.harness.core.op import UPGRADE
+
+RAFT: Final = "raft"
+FAILPOINT_PANIC: Final = "failpoint-panic"
+
+
+class KindRow(NamedTuple):
+    """The facts about one kind of fault.
+
+    Attributes:
+        name: the kind, as histories have it.
+        module: the module in ``nemesis/`` that has the class of this kind.
+        sentence: says what a verified fault did. ``{nodes}`` are its targets, with which ``{was}`` and ``{its}`` agree.
+            ``{start}`` is its start, ``{span}`` its start and end, and ``{when}`` the one that fits the fault. The
+            target of a request about a region is the store that led the region before.
+        variants: other sentences, for values of the plan's ``shape``, ``how`` or ``what``.
+        is_grave: whether an incident names it before other faults.
+        hits_whole_store: whether it affects all regions of its target, although it waits for an event of one region.
+        disk: what it does to its target's disk, which the cluster must then provide. It decides which exits of a server
+            the fault excuses.
+        beyond_assumptions: whether it exceeds what TiKV promises to survive.
+    """
+
+    name: str
+    module: str
+    sentence: str
+    variants: Mapping[str, str] = {}
+    is_grave: bool = False
+    hits_whole_store: bool = False
+    disk: Literal["", "loses-power", "hangs", "fills"] = ""
+    beyond_assumptions: bool = False
+
+
+class NemesisRow(NamedTuple):
+    """The facts about one name that ``--nemesis`` takes.
+
+    Attributes:
+        name: that name.
+        summary: its line in ``quorumquake list faults``.
+        kinds: its kinds of faults.
+        is_core: whether a run of ``all`` has tested too little without a verified fault of it.
+        in_deep: whether ``deep`` adds it to ``all``.
+        outage_s: how long it keeps real servers from serving, if that is far longer than a kill does.
+        is_explored: whether ``explore`` draws it on real servers without ``--nemesis``.
+        weight: how often ``explore`` draws it. Those that change leaders, lose state or disturb transactions have more.
+    """
+
+    name: str
+    summary: str
+    kinds: list[KindRow]
+    is_core: bool = False
+    in_deep: bool = False
+    outage_s: int = 0
+    is_explored: bool = True
+    weight: int = 1
+
+
+_CUT_OFF: Final = "{nodes} {was} cut off {when}"
+_FROM_OTHERS: Final = "{nodes} {was} cut off from the other servers {when}"
+_STEPPED: Final = _CUT_OFF + ", and {its} monotonic clock stepped back"
+_BROKE: Final = "The connections of the clients broke {when}"
+_HELD: Final = " {span}, while Raft messages were held"
+
+# Add a row at the end: the order decides the schedules of all seeds.
+TABLE: Final = (
+    NemesisRow("partition", "servers cannot reach each other; clients reach all of them", [
+        KindRow("partition", "network_faults", "Some links between the servers were cut {when}", {
+            "alone": _CUT_OFF, "from-stores": _CUT_OFF, "halves": _FROM_OTHERS, "minority": _FROM_OTHERS,
+            "one-way": "{nodes} {was} cut off in one direction {when}",
+        }, is_grave=True),
+    ], is_core=True, weight=4),
+    NemesisRow("kill", "processes are killed, and start again from their disks", [
+        KindRow("kill", "process_faults", "{nodes} {was} killed {start}", is_grave=True),
+    ], is_core=True, weight=5),
+    NemesisRow("stop", "processes are stopped by SIGTERM, and start again", [
+        KindRow("stop", "process_faults", "{nodes} {was} stopped {when}", is_grave=True),
+    ], outage_s=40),  # a store needs 22 s to stop, and 40 s if PD has stopped before it
+    NemesisRow("pause", "processes are frozen for a while", [
+        KindRow("pause", "process_faults", "{nodes} {was} paused {when}", is_grave=True),
+    ], is_core=True, weight=2),
+    NemesisRow("clock", "wall clocks jump; clocks run fast or slow by up to 2 %", [
+        KindRow("clock-skew", "clock_faults", "{nodes} had a wrong wall clock {when}"),
+        KindRow("clock-drift", "clock_faults", "{nodes} had a clock that ran fast or slow {when}"),
+    ]),
+    NemesisRow("network", "messages are lost, delayed, repeated, reordered or throttled", [
+        KindRow("network", "network_faults", "{nodes} had a degraded network {when}"),
+    ]),
+    NemesisRow("pd", "PD changes its leader", [
+        KindRow("pd-transfer", "admin_faults", "{nodes} gave up the leadership of PD {when}"),
+    ]),
+    NemesisRow("schedule", "region leaders and replicas move, regions split and merge", [
+        KindRow("leader-transfer", "admin_faults", "{nodes} gave up the leadership of a region {when}"),
+        KindRow("split", "admin_faults", "A region that {nodes} led was split {when}"),
+        KindRow("region-transfer", "admin_faults",
+                "A replica of a region that {nodes} led moved to another store {when}"),
+        KindRow("merge", "admin_faults", "A region that {nodes} led merged with its neighbour {when}"),
+        KindRow("shuffle", "admin_faults", "PD shuffled the replicas of regions {when}", {
+            "leader": "PD shuffled the leaders of regions {when}", "hot-region": "PD shuffled busy regions {when}",
+        }),
+    ], weight=3),
+    NemesisRow("membership", "all nodes restart one after another; a store joins and leaves again", [
+        KindRow("rolling-restart", "membership_faults", "A rolling restart went through {nodes} {span}"),
+        KindRow("store-replacement", "membership_faults", "{nodes} {was} in the cluster as an additional store {when}"),
+    ], outage_s=70),
+    NemesisRow("client-kill", "client processes are killed in the middle of a commit", [
+        KindRow("client-kill", "process_faults", "A client process was killed during a commit {when}"),
+    ]),
+    NemesisRow("connection-cut", "connections of clients break or stall during a commit", [
+        KindRow("lost-commit", "client_faults", _BROKE + ", before a commit reached the server"),
+        KindRow("lost-reply", "client_faults", _BROKE + ", before the reply to a commit arrived"),
+        KindRow("late-commit", "client_faults", _BROKE + ", and a commit reached the server after that"),
+        KindRow("stall", "client_faults", "The connections of the clients stalled during a commit {span}"),
+    ]),
+    NemesisRow("commit-deadline", "some commits get a deadline of about their own duration", [
+        KindRow("commit-deadline", "client_faults", "Commits ran into short deadlines {span}"),
+    ]),
+    NemesisRow("requests", "single requests are delayed, lost or late; transactions are abandoned", [
+        KindRow("requests", "request_faults", "Single requests were delayed, lost or late {span}"),
+    ], in_deep=True, weight=4),
+    NemesisRow("aimed", "links are slow and requests wait just while a region changes", [
+        KindRow("deaf-leader", "aimed_faults", "A region changed {span}, while its leader heard the other stores late"),
+        KindRow("late-heir", "aimed_faults", "A region changed {span}, while its next leader heard PD late"),
+        KindRow("open-locks", "aimed_faults", "A region changed {span}, while its locks stayed open"),
+    ], in_deep=True, weight=3),
+    NemesisRow("client-partition", "the clients lose one store, or PD", [
+        KindRow("client-partition", "client_faults", "{nodes} {was} cut off from the clients {when}"),
+    ]),
+    NemesisRow("power-loss", "processes are killed, and lose what they have not synced", [
+        KindRow("power-loss", "disk_faults", "{nodes} lost power {start}", disk="loses-power"),
+    ], is_explored=False),  # it keeps finding one bug of PD (docs/findings.md)
+    NemesisRow("store-power-loss", "the same for the stores, but not for PD", [
+        KindRow("store-power-loss", "disk_faults", "{nodes} lost power {start}", disk="loses-power"),
+    ], in_deep=True, weight=3),
+    NemesisRow("disk-stall", "writes to a disk wait", [
+        KindRow("disk-stall", "disk_faults", "{nodes} had a stalled disk {when}", disk="hangs"),
+    ]),
+    NemesisRow("disk-slow", "a disk takes only a few writes a second", [
+        KindRow("disk-slow", "disk_faults", "{nodes} had a slow disk {when}", disk="hangs"),
+    ]),
+    NemesisRow("disk-full", "a disk fills into the reserve, then to the end", [
+        KindRow("disk-full", "disk_faults", "{nodes} ran short of disk space {when}", disk="fills"),
+    ]),
+    NemesisRow("delay", "messages are late, also on a kernel without netem", [
+        KindRow("delay", "network_faults", "{nodes} had a slow network {when}"),
+    ]),
+    NemesisRow("zone-loss", "all servers of a zone are killed or cut off; needs --zones", [
+        KindRow("zone-loss", "network_faults", "The zone of {nodes} was cut off {when}", {
+            "dead": "The zone of {nodes} was down {when}",
+        }),
+    ], is_explored=False),  # rounds have no zones
+    NemesisRow("clock-beyond", "monotonic clocks step back: more than TiKV promises to survive", [
+        KindRow("clock-step", "clock_faults", _STEPPED, beyond_assumptions=True),
+    ]),
+    NemesisRow("stale-lease", "a leader is cut off, and then its monotonic clock goes back", [
+        KindRow("stale-lease", "clock_faults", _STEPPED, beyond_assumptions=True),
+    ]),
+    NemesisRow("failpoints", "stores sleep or panic at failpoints of their build", [
+        KindRow("failpoint-delay", "failpoint_faults", "{nodes} slept at failpoints {when}"),
+        KindRow(FAILPOINT_PANIC, "failpoint_faults", "{nodes} panicked at a failpoint {span}"),
+    ], is_explored=False),  # they need a special build
+    NemesisRow(RAFT, "single Raft messages are lost or late, and trigger faults", [
+        KindRow("raft-messages", "raft_faults", "Single Raft messages were lost or late {span}"),
+        KindRow("raft-hold", "raft_strikes",
+                "The Raft messages of a region were held in the middle of a change {span}"),
+        KindRow("raft-hand-over", "raft_strikes", "{nodes} took a region over" + _HELD),
+        KindRow("raft-restart", "raft_strikes", "{nodes} restarted {span}, while another follower asked for votes",
+                hits_whole_store=True),
+        KindRow("raft-kill", "raft_strikes", "{nodes} {was} killed" + _HELD, hits_whole_store=True),
+        KindRow("raft-partition", "raft_strikes", "{nodes} {was} cut off from the stores" + _HELD,
+                hits_whole_store=True),
+        KindRow("raft-power-loss", "raft_strikes", "{nodes} lost power" + _HELD,
+                hits_whole_store=True, disk="loses-power"),
+        KindRow("raft-pause", "raft_strikes", "{nodes} {was} paused" + _HELD, hits_whole_store=True),
+        KindRow("raft-slow-disk", "raft_strikes", "{nodes} had a slow disk {span}, when held Raft messages arrived",
+                hits_whole_store=True, disk="hangs"),
+    ], in_deep=True),
+    NemesisRow("churn", "regions split, move and merge all the time", [
+        KindRow("churn", "churn", "Regions split, moved and merged {span}"),
+    ], in_deep=True),
+)  # fmt: skip
+
+_NEMESES: Final = {row.name: row for row in TABLE}
+_KINDS: Final = {kind.name: kind for row in TABLE for kind in row.kinds} | {
+    UPGRADE: KindRow(UPGRADE, "", "{nodes} {was} upgraded {span}")  # a history records its steps like faults
+}
+
+
+def kind_row(kind: str) -> KindRow:
+    """Return the facts about a kind. A fault of a user or of another tool gets the defaults, and no sentence."""
+    return _KINDS.get(kind) or KindRow(kind, "", "")
+
+
+def nemesis_row(name: str) -> NemesisRow:
+    """Return the facts about a nemesis. One that a user has defined gets the defaults."""
+    return _NEMESES.get(name) or NemesisRow(name, "", [])
+
+
+def kinds_where(has_fact: Callable[[KindRow], object]) -> tuple[str, ...]:
+    """Return the kinds whose rows have a fact."""
+    return tuple(name for name, row in _KINDS.items() if has_fact(row))
+
+
+def needs_disks(name: str) -> bool:
+    """Return whether a nemesis can inject no fault unless the cluster provides the disks of its nodes."""
+    kinds = nemesis_row(name).kinds
+    return bool(kinds) and all(kind.disk for kind in kinds)
