@@ -209,7 +209,7 @@ class _Reading:
         return writes
 
     def finish(self) -> dict[str, Any]:
-        """Judge the rest, and return the figures for the report."""
+        """Judge the commits and reads that are still in memory, and return the figures for the report."""
         if not self._commits.first_ts:
             self.doubt = self.doubt or "the subscriber of the change feed never began"
             return {}

@@ -39,7 +39,11 @@ class HotAccount:
         self._is_busy = False
 
     def involve(self, transfer: dict[str, Any], draw: Stream) -> dict[str, Any]:
-        """Return the value of a transfer, changed to extend or end the run unless another transfer is doing so."""
+        """Return the value of a transfer that also leaves lock records on the hot account, or pays from or to it.
+
+        The payment comes once the account has enough records. While another transfer uses the account, the value stays
+        as it is.
+        """
         if self._is_busy:
             return transfer
         if self._missing is None:
