@@ -125,6 +125,44 @@ class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return Program(tuple(kept), tuple(sorted({step.txn for step in kept}.intersection(self.pessimistic))))
 
 
+class MetLock(msgspec.Struct, frozen=True):
+    """A lock of the transaction ``txn`` on ``key``, which names ``primary`` as the transaction's primary key."""
+
+    txn: int
+    key: str
+    primary: str
+    pessimistic: bool
+
+
+class Exchange(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Equal requests about the locks of one transaction, which got equal answers.
+
+    Attributes:
+        request: ``lock``, ``shared-lock``, ``prewrite``, ``async-prewrite``, ``status``, ``resolve`` or ``unlock``.
+        txn: the transaction that locks, or whose locks the request asks about or removes.
+        answer: ``accepted``, ``refused``, ``locked`` or ``unknown``. Instead of ``accepted``, ``status`` has ``alive``,
+            ``async``, ``committed``, ``rolled-back`` or ``undecided``.
+        times: how many such requests there were.
+        first: the place of the first among all these requests of the program, in the order of their answers.
+        last: that of the last one.
+        keys: the keys of the request. If ``resolve`` or ``unlock`` has none, it is for a whole region.
+        listed: the keys of an async commit, as the prewrite or the lock of its primary key lists them.
+        values: the keys and values that a lock has returned.
+        lock: the lock that the request has met, if the answer is ``locked``.
+    """
+
+    request: str
+    txn: int
+    answer: str
+    times: int
+    first: int
+    last: int
+    keys: str = ""
+    listed: str = ""
+    values: tuple[tuple[str, str], ...] = ()
+    lock: MetLock | None = None
+
+
 class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a step has returned.
 
@@ -141,6 +179,8 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
         unasked: the keys of a scan whose regions client-go never asked.
         committed: whether the requests of a failed commit may have committed it, as the witness saw them.
         stuck: whether the call stayed open with nothing to wait for. The program ended there.
+        exchanges: the program's requests about locks. Only a call that is ``stuck``, ``committed`` or ``repeated`` has
+            them; they show the cause of its answer.
     """
 
     status: Literal["ok", "fail", "info"]
@@ -155,6 +195,7 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
     unasked: str = ""
     committed: bool = False
     stuck: bool = False
+    exchanges: tuple[Exchange, ...] = ()
 
 
 class Trace(msgspec.Struct, frozen=True):

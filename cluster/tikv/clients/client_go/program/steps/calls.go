@@ -30,6 +30,7 @@ var forever = context.Background()
 // txn is a transaction. It begins at its first call, and makes one call at a time.
 type txn struct {
 	*run
+	number                     int
 	isPessimistic, isPipelined bool
 	faults                     *faults
 	last                       <-chan struct{} // closed when its calls so far have returned
@@ -52,6 +53,7 @@ func (t *txn) begin() (err error) {
 		t.mayHaveCommitted = t.Witness(t.kv)
 	}
 	t.wire.follow(t.kv.StartTS(), t.faults)
+	t.wire.log.Load().follow(t.kv.StartTS(), t.number)
 	return nil
 }
 

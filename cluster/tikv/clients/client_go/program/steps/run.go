@@ -57,6 +57,7 @@ type Outcome struct {
 	Unasked   string      `json:"unasked,omitempty"`   // the keys of a scan whose regions client-go never asked
 	Committed bool        `json:"committed,omitempty"` // the requests of a failed commit may have committed it
 	Stuck     bool        `json:"stuck,omitempty"`     // the call stayed open with nothing to wait for
+	Exchanges []Exchange  `json:"exchanges,omitempty"` // of the whole program, if Repeated, Committed or Stuck is set
 }
 
 // Interpreter carries out one program after the other, each on fresh keys.
@@ -123,6 +124,8 @@ func (r *run) keys(names string) (keys [][]byte) {
 func (in *Interpreter) Run(program Program) ([]Outcome, error) {
 	r := &run{Interpreter: in, program: program, began: time.Now(), txns: map[int]*txn{}}
 	r.outcomes = make([]Outcome, len(program.Steps)+1)
+	exchanges := newExchangeLog(r.keys(allKeys))
+	r.wire.log.Store(exchanges)
 	if err := r.prepare(); err != nil {
 		return nil, err
 	}
@@ -134,14 +137,14 @@ func (in *Interpreter) Run(program Program) ([]Outcome, error) {
 		t.last = r.after(t.last, t.close)
 	}
 	if outcomes := r.awaitCalls(); outcomes != nil {
-		return outcomes, nil
+		return exchanges.attachTo(outcomes), nil
 	}
 	closing := len(program.Steps)
 	r.start(closing, program.withClosing()[closing])
 	if outcomes := r.awaitCalls(); outcomes != nil {
-		return outcomes, nil
+		return exchanges.attachTo(outcomes), nil
 	}
-	return r.outcomes, nil
+	return exchanges.attachTo(r.outcomes), nil
 }
 
 // prepare writes the initial values, and the histories of the keys.
@@ -238,6 +241,7 @@ func (r *run) txn(number int) *txn {
 	if r.txns[number] == nil {
 		r.txns[number] = &txn{
 			run:           r,
+			number:        number,
 			faults:        newFaults(),
 			isPessimistic: slices.Contains(r.program.Pessimistic, number),
 			isPipelined:   slices.Contains(r.program.Steps, Step{Txn: number, Call: "commit", Mode: "pipelined"}),

@@ -138,12 +138,14 @@ type wire struct {
 	tikv.Client
 	txns    sync.Map // the *faults of each transaction by its start_ts
 	traffic atomic.Pointer[traffic]
+	log     atomic.Pointer[exchangeLog] // that of the current program
 	began   time.Time
 }
 
 func newWire(inner tikv.Client) *wire {
 	w := &wire{Client: WithKeyedRollbacks(inner), began: time.Now()}
 	w.traffic.Store(&traffic{})
+	w.log.Store(newExchangeLog(nil))
 	return w
 }
 
@@ -189,6 +191,7 @@ func (w *wire) sendCounted(
 	now.underWay.Add(1)
 	defer now.underWay.Add(-1)
 	resp, err := w.Client.SendRequest(ctx, store, req, timeout)
+	w.log.Load().add(req, resp, err)
 	if isLost && err == nil {
 		now.quietSince.Store(int64(time.Since(w.began) + retry))
 		return nil, errors.New("the answer was lost")
