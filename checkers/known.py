@@ -1,65 +1,79 @@
 """Takes accepted anomalies out of the verdict of a run, and leaves everything else in it.
 
-A checker's verdict changes only if the entries of ``--known`` cover all its anomalies. Each must have been compared: a
-checker counts all, but explains only the first ones. Then ``Verdict.rest`` says what the verdict is without them. It is
-unknown if the checker may have missed other anomalies because of them.
+A checker's verdict changes only if ``--known`` and ``--only-new`` cover all its anomalies. Each must have been
+compared: a checker counts all, but explains only the first ones. Then ``Verdict.rest`` says what the verdict is without
+them. It is unknown if the checker may have missed other anomalies because of them.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
 from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, merge
-from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly, Results, Verdict, exit_code
 
 
-def accept(results: Results, entries: Sequence[KnownAnomaly]) -> Results:
-    """Move the anomalies that the entries cover from ``results.verdicts`` to ``results.known``, and judge the rest.
+def accept(results: Results, entries: Sequence[KnownAnomaly], shipped: Collection[str] = ()) -> Results:
+    """Move the accepted anomalies from ``results.verdicts`` to ``results.known``, and judge the rest.
 
-    Some checkers may still be running. Expired entries cover nothing.
+    Some checkers may still be running. Expired entries cover nothing. ``shipped`` has the ids of the shipped findings
+    whose matches are accepted too; each gets an entry only if it has occurred.
     """
-    if not entries:
+    if not entries and not shipped:
         return results
-    found: list[list[Anomaly]] = [[] for _ in entries]
-    verdicts = [_without_known(verdict, results.asked, entries, found) for verdict in results.verdicts]
+    found = _Matches(entries, shipped)
+    verdicts = [_without_known(verdict, results.asked, found) for verdict in results.verdicts]
     valid = merge(verdicts)
     if results.stage != "judged" and valid is True:
         valid = "unknown"
-    return replace(
-        results,
-        valid=valid,
-        exit_code=int(exit_code(valid, interrupted=results.interrupted)),
-        verdicts=verdicts,
-        known=[
-            AcceptedAnomaly.of(entry, len(described), [] if entry.expired else described[:SHOWN_OF_EACH])
-            for entry, described in zip(entries, found, strict=True)
-        ],
-    )
+    code = int(exit_code(valid, interrupted=results.interrupted))
+    return replace(results, valid=valid, exit_code=code, verdicts=verdicts, known=found.entries())
 
 
-def _without_known(
-    verdict: Verdict, asked: Sequence[str], entries: Sequence[KnownAnomaly], found: Sequence[list[Anomaly]]
-) -> Verdict:
-    """Return the verdict without the anomalies that the ``--known`` entries accept.
+class _Matches:
+    """Collects the anomalies of each entry of ``--known``, and of each accepted shipped finding."""
 
-    ``found`` has one list per entry, which gets the anomalies that match it. ``asked`` names the requested models.
-    """
+    def __init__(self, entries: Sequence[KnownAnomaly], shipped: Collection[str]) -> None:
+        self._of_entries: list[tuple[KnownAnomaly, list[Anomaly]]] = [(entry, []) for entry in entries]
+        self._shipped = shipped
+        self._of_shipped: dict[Recognition, list[Anomaly]] = {}
+
+    def add(self, anomaly: Anomaly) -> bool:
+        """Count an anomaly for all that it matches; return whether it is accepted."""
+        is_covered = False
+        for entry, described in self._of_entries:
+            if entry.describes(anomaly.name, anomaly.explanation):
+                described.append(anomaly)
+                is_covered |= not entry.expired
+        if (match := anomaly.recognised) and match.relation == "matches" and match.id in self._shipped:
+            self._of_shipped.setdefault(match, []).append(anomaly)
+            return True
+        return is_covered
+
+    def entries(self) -> list[AcceptedAnomaly]:
+        """Return the value of ``Results.known``."""
+        return [
+            AcceptedAnomaly.of(entry, len(found), [] if entry.expired else found[:SHOWN_OF_EACH])
+            for entry, found in self._of_entries
+        ] + [
+            AcceptedAnomaly.of_shipped(match, len(found), found[:SHOWN_OF_EACH])
+            for match, found in self._of_shipped.items()
+        ]
+
+
+def _without_known(verdict: Verdict, asked: Sequence[str], found: _Matches) -> Verdict:
+    """Return the verdict without the accepted anomalies, which go to ``found``. ``asked`` has the requested models."""
     if verdict.valid is True:
         return verdict
     left: list[Anomaly] = []
     covered: Counter[str] = Counter()
     for anomaly in verdict.anomalies:
-        is_covered = False
-        for entry, described in zip(entries, found, strict=True):
-            if entry.describes(anomaly.name, anomaly.explanation):
-                described.append(anomaly)
-                is_covered |= not entry.expired
-        if is_covered:
+        if found.add(anomaly):
             covered[anomaly.name] += 1
         else:
             left.append(anomaly)

@@ -2,26 +2,31 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
 import msgspec
 
 from quorumquake.harness.config.toml_file import toml_string
-from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.text import count, listed, printable, upper_first
-from quorumquake.harness.core.verdict import AcceptedAnomaly
+from quorumquake.harness.core.verdict import AcceptedAnomaly, Results
 
 _EXAMPLE: Final = 600  # characters of an explanation
 
 
 class KnownEntry(msgspec.Struct):
-    """An entry of the file for ``--known``: how many runs had how many such anomalies, and the first explanation."""
+    """An entry of ``--known`` or a shipped finding, with its numbers of runs and anomalies, and the first explanation.
+
+    A shipped finding also has ``shipped``, with the versions on which we saw it.
+    """
 
     entry: KnownAnomaly
     runs: int = 0
     anomalies: int = 0
     example: str = ""
+    shipped: Recognition | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def name(self) -> str:
@@ -36,7 +41,9 @@ class KnownEntry(msgspec.Struct):
     def words(self, runs: int) -> str:
         """Say how many anomalies matched the entry, in how many of ``runs`` runs, and until when it is accepted."""
         found = count(self.anomalies, "anomaly", "anomalies") + (f" in {self.runs} of {runs} runs" if runs > 1 else "")
-        return f"{found}, accepted until {self.entry.until}"
+        if self.entry.until:
+            return f"{found}, accepted until {self.entry.until}"
+        return f"{found}, accepted by --only-new" + (f". {self.shipped.sentence}" if self.shipped else "")
 
     def warning(self) -> str:
         """Say which entry needs attention, and why; empty if it does not."""
@@ -63,12 +70,33 @@ def entries_of(runs: Iterable[Sequence[AcceptedAnomaly]]) -> list[KnownEntry]:
             if each.anomalies and not entry.example:
                 text = each.anomalies[0].explanation.removeprefix(f"{each.anomaly}: ")
                 entry.example = printable(upper_first(text), _EXAMPLE)
+                entry.shipped = msgspec.UNSET if each.until else each.anomalies[0].recognition
     return list(merged.values())
 
 
 def known_labels(known: Sequence[AcceptedAnomaly]) -> str:
     """List the bug reports that explain anomalies of a run; empty if there are none."""
     return listed(list(dict.fromkeys(printable(each.label, 100) for each in known if each.covers)))
+
+
+def recognition_words(results: Results) -> str:
+    """Say which of the anomalies that count are shipped findings or resemble one, and which are new.
+
+    The text is empty if none is recognised. Otherwise it begins with a space.
+    """
+    anomalies = results.anomalies()
+    recognised = Counter((each.name, each.recognised) for each in anomalies if each.recognised)
+    if not recognised:
+        return ""
+    explained = Counter(each.name for each in anomalies)
+    words = ""
+    if new := list(dict.fromkeys(printable(each.name, 60) for each in anomalies if not each.recognised)):
+        words = f" New: {listed(new)}."
+    for (name, match), number in recognised.items():
+        total = max(explained[name], results.counts().get(name, 0))
+        share = f" ({number:,} of {total:,})" if number < total else ""
+        words += f" On {printable(name, 60)}{share}: {printable(match.sentence, _EXAMPLE)}"
+    return words
 
 
 def draft_entry(name: str, text: str, *, finds_all: bool = True) -> str:

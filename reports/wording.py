@@ -28,7 +28,7 @@ from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Verdict
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.server_exits import ServerExit, equal_failures
 from quorumquake.reports.blame import culprit_words, origin_words
-from quorumquake.reports.known import known_labels
+from quorumquake.reports.known import known_labels, recognition_words
 from quorumquake.reports.statistics import Overview
 
 _NAME: Final = 60  # characters of a name from outside
@@ -171,7 +171,8 @@ def tested_cluster(cluster: str) -> str:
 
 def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> str:
     """Explain the verdict in a sentence or two. With ``names_faults``, a valid or unknown one counts the faults."""
-    return _outcome_words(results, seen, names_faults=names_faults) + origin_words(results)
+    words = _outcome_words(results, seen, names_faults=names_faults)
+    return words + origin_words(results) + recognition_words(results)
 
 
 def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> str:
@@ -290,11 +291,14 @@ def anomaly_counts(counts: Mapping[str, int]) -> str:
 
 
 def first_finding(results: Results, name: str = "") -> str:
-    """Return ``heading: explanation.`` for the first anomaly called ``name``, or else for the one in the headline."""
+    """Return ``heading: explanation.`` for the first anomaly called ``name``, or else for the one in the headline.
+
+    If the run has anomalies that match or resemble shipped findings, sentences on them follow.
+    """
     anomalies = results.anomalies()
     found = next((anomaly for anomaly in anomalies if anomaly.name == name), None) or leading_anomaly(results)
     heading, _ = describe_anomaly(found.name)
-    return f"{heading}: {found.explanation.removeprefix(f'{found.name}: ').rstrip('.')}."
+    return f"{heading}: {found.explanation.removeprefix(f'{found.name}: ').rstrip('.')}.{recognition_words(results)}"
 
 
 def split_explanation(anomaly: Anomaly) -> tuple[str, str]:

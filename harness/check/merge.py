@@ -12,7 +12,16 @@ from quorumquake.checkers.evidence import SHOWN_OF_EACH, merge
 from quorumquake.checkers.incidents.diagnosis import MOST_INCIDENTS
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.store.old_reads import DROPPED
-from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, Verdict, exit_code, worst
+from quorumquake.harness.core.verdict import (
+    AcceptedAnomaly,
+    Anomaly,
+    Incident,
+    Results,
+    Validity,
+    Verdict,
+    exit_code,
+    worst,
+)
 
 _WARNINGS: Final = 20  # of all epochs
 _COUNTED: Final = frozenset(  # the details of checkers that add up
@@ -34,6 +43,7 @@ class Merger:
         self._about = about
         self._verdicts: dict[str, Verdict] = {}
         self._incidents: list[tuple[Incident, list[Anomaly]]] = []  # each with its proof
+        self._known: dict[int | tuple[str, str], AcceptedAnomaly] = {}
         self._models: dict[str, Validity] | None = None
 
     def add(self, results: Results, epoch: int | None) -> None:
@@ -46,11 +56,12 @@ class Merger:
         for incident in results.incidents[: MOST_INCIDENTS - len(self._incidents)] if epoch is not None else ():
             here = replace(incident, details=[f"This was in epoch {epoch}.", *incident.details], epoch=epoch)
             self._incidents.append((here, [placed[id(found[at])] for at in incident.proof]))
-        known = [replace(each, anomalies=[placed[id(one)] for one in each.anomalies]) for each in results.known]
-        about.known = [
-            replace(new, count=old.count + new.count, anomalies=[*old.anomalies, *new.anomalies][:SHOWN_OF_EACH])
-            for old, new in zip(about.known, known, strict=False)
-        ] or known
+        for position, entry in enumerate(results.known):
+            key = position if entry.until else (entry.anomaly, entry.text)  # an epoch has only its own shipped findings
+            old = self._known.get(key) or replace(entry, count=0, anomalies=[])
+            examples = [*old.anomalies, *(placed[id(each)] for each in entry.anomalies)]
+            self._known[key] = replace(entry, count=old.count + entry.count, anomalies=examples[:SHOWN_OF_EACH])
+        about.known = list(self._known.values())
         about.warnings = list(dict.fromkeys([*about.warnings, *results.warnings]))
         about.reach = results.reach
         about.exceeds_assumptions |= results.exceeds_assumptions

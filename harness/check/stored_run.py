@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.config.options import UNNAMED_HOSTS, RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -66,6 +67,7 @@ def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: s
     content = {
         "schema_version": FORMAT if folder.is_long else 1,
         **msgspec.to_builtins(spec),
+        "shipped": acceptable_findings() if spec.only_new else None,
         "command": spec.command_line() if spec.faults is None else replay,
         "versions": {
             "quorumquake": own_version(),

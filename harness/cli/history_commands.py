@@ -198,12 +198,12 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
 
     known = None if options.known is None else _read_known(options)
     if epoch := EpochFolder.at(Path(target)):
-        results, history = check_one_epoch(epoch, options, known)
+        results, history = check_one_epoch(epoch, options, known, only_new=options.only_new)
         return _outcome_of_file(target, options, results, history)
     folder = RunFolder.open(Path(target))
     announce_run(folder, options)
     before = read_results(folder)
-    results, history = check_again(folder, options, before.interrupted, report, known)
+    results, history = check_again(folder, options, before.interrupted, report, known, only_new=options.only_new)
     results.failure = before.failure  # the history does not show it
     error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP, NOT_UNDONE)) else ""
     if error:  # the run was incomplete, so even a valid history must not give exit code 0

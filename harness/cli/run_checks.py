@@ -37,6 +37,8 @@ def check_again(
     interrupted: bool,
     report: Report = ignore,
     known: Sequence[KnownAnomaly] | None = None,
+    *,
+    only_new: bool = False,
 ) -> tuple[Results, History]:
     """Check a stored run. For a long run, save the outcome of each epoch and print the progress.
 
@@ -46,6 +48,7 @@ def check_again(
         interrupted: whether the run was interrupted.
         report: receives intermediate results.
         known: the anomalies that the user accepts; None keeps the run's own list.
+        only_new: whether the user accepts the shipped findings, even if the run did not.
     """
     next_line = time.monotonic() + _PROGRESS_S
 
@@ -59,15 +62,15 @@ def check_again(
 
     models = options.model if options else ()
     deadline = search_deadline(options) if options else math.inf
-    check = check_of(read_spec(folder), models, deadline, known)
+    check = check_of(read_spec(folder), models, deadline, known, only_new=only_new)
     return check_run(check, folder, interrupted=interrupted, report=report, on_epoch=on_epoch)
 
 
 def check_one_epoch(
-    epoch: EpochFolder, options: HistoryOptions, known: Sequence[KnownAnomaly] | None = None
+    epoch: EpochFolder, options: HistoryOptions, known: Sequence[KnownAnomaly] | None = None, *, only_new: bool = False
 ) -> tuple[Results, History]:
     """Check one epoch of a long run by itself. Raise a UsageError if the epoch has no operations."""
-    check = check_of(read_spec(epoch.run), options.model, search_deadline(options), known=known)
+    check = check_of(read_spec(epoch.run), options.model, search_deadline(options), known, only_new=only_new)
     history = check.load(epoch)
     if history is None:
         raise UsageError(f"{epoch.path} has no operations")

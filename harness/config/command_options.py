@@ -67,6 +67,7 @@ class CheckOptions(HistoryOptions, Output):
         None, MEMORY, "Memory for each history, such as 2G; on Linux. [default: no limit]"
     )
     known: str | None = option(None, FILE, "TOML file with accepted anomalies. [default: those of the run]")
+    only_new: bool = option(False, FLAG, "Accept the bugs that quorumquake has found before, even if the run did not.")
 
 
 @dataclass(frozen=True, kw_only=True)

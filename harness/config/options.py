@@ -295,6 +295,13 @@ class RunOptions:
     known: str = check_option(
         "", FILE, "TOML file with anomalies that do not fail the run; `quorumquake known` drafts it.", off=""
     )
+    only_new: bool = check_option(
+        False,
+        FLAG,
+        "Accept the bugs that quorumquake has found before, if the record proves the same cause; see 'Accept a known "
+        "bug' in the manual.",
+        off=False,
+    )
     workload_options: dict[str, Any] = load_option(  # noqa: RUF009 (it returns a field)
         {}, PAIRS, "Set an option of the workload; may be repeated.", name="workload-opt"
     )
@@ -381,6 +388,8 @@ class RunSpec(RunOptions):
         left_out: the nemeses that a short run has left out. They are not in ``nemesis``.
         added: the nemeses that ``--deep`` asks for without ``--nemesis``. ``nemesis`` has those that are possible.
         accepted: the entries that the file of ``known`` had when the run was planned.
+        shipped: in a stored run with ``only_new``, the findings that it could accept, each with the releases that had
+            its fix then. None: those of this version of quorumquake.
         client_reason: why the harness chose tikv-client; empty if it did not.
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
@@ -393,6 +402,7 @@ class RunSpec(RunOptions):
     left_out: tuple[str, ...] = ()
     added: tuple[str, ...] = ()
     accepted: tuple[KnownAnomaly, ...] = ()
+    shipped: dict[str, tuple[str, ...]] | None = None
     client_reason: str = ""
     server: str = ""
     needs_overlap: bool = False

@@ -1,9 +1,9 @@
-"""Anomalies that a team has accepted for a while, because there is a bug report."""
+"""Known bugs: those that a team has accepted for a while, and the findings that ship with quorumquake."""
 
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -18,13 +18,13 @@ _VARYING: Final = re.compile(
 
 
 class KnownAnomaly(msgspec.Struct, frozen=True):
-    """An entry of the file for ``--known``.
+    """An entry of the file for ``--known``, or a shipped finding that ``--only-new`` has accepted.
 
     Attributes:
         anomaly: the name of the anomaly.
-        text: a part of its explanation; ``*`` stands for any text.
+        text: a part of its explanation; ``*`` stands for any text. A shipped finding has its title here.
         link: the bug report.
-        until: the last day on which the anomaly is accepted, such as ``2027-03-31``.
+        until: the last day on which the anomaly is accepted, such as ``2027-03-31``; empty for a shipped finding.
         expired: whether that day had passed when the run began. Stored, so that a later check agrees with the run.
     """
 
@@ -37,12 +37,46 @@ class KnownAnomaly(msgspec.Struct, frozen=True):
     @property
     def label(self) -> str:
         """The bug report in short: ``tikv#12345`` for an address on GitHub or GitLab, else the link itself."""
-        found = _BUG_REPORT.fullmatch(self.link)
-        return f"{found[1]}#{found[2]}" if found else self.link
+        return link_label(self.link)
 
     def describes(self, anomaly: str, explanation: str) -> bool:
         """Whether the entry matches an anomaly's name and explanation, also if the entry has expired."""
         return anomaly == self.anomaly and contains(explanation, self.text)
+
+
+class Recognition(msgspec.Struct, frozen=True):
+    """How an anomaly relates to a finding that ships with quorumquake.
+
+    Attributes:
+        id: the name of the shipped finding. It never changes.
+        title: the bug in a few words.
+        link: the bug report, or else the section of docs/findings.md.
+        versions: the versions on which we saw the bug, as a phrase.
+        relation: ``matches`` if the record proves the same cause; only such an anomaly is ever accepted. ``resembles``
+            if only the symptom is the same. ``regression`` if it matches, but the tested version may have the fix.
+    """
+
+    id: str
+    title: str
+    link: str
+    versions: str
+    relation: Literal["matches", "resembles", "regression"]
+
+    @property
+    def sentence(self) -> str:
+        """One line for users, with the link and the versions."""
+        bug = f'"{self.title}" ({self.link}), which we saw on {self.versions}'
+        if self.relation == "matches":
+            return f"This is the known bug {bug}."
+        if self.relation == "regression":
+            return f"This counts as new, and may be a regression: it matches {bug}, but that bug has a fix."
+        return f"This counts as new: it resembles {bug}, but the record does not prove the same cause."
+
+
+def link_label(link: str) -> str:
+    """Return ``tikv#12345`` for a bug report on GitHub or GitLab, else the link itself."""
+    found = _BUG_REPORT.fullmatch(link)
+    return f"{found[1]}#{found[2]}" if found else link
 
 
 def contains(text: str, pattern: str) -> bool:

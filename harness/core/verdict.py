@@ -9,7 +9,7 @@ from typing import Any, Literal
 import msgspec
 
 from quorumquake.harness.core.errors import ExitCode, worst_code
-from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.reach import Reach
 
 Validity = bool | Literal["unknown"]
@@ -56,6 +56,7 @@ class Anomaly(msgspec.Struct, frozen=True):
         epoch: in a long run, the epoch whose history has ``ops``; unset: the common history has them.
         requests: a sentence for each of the first ``ops`` whose requests had faults; unset if there is none.
         lines: the last lines of a driver that failed; otherwise unset.
+        recognition: ``recognised`` as it is stored: unset instead of None, so that JSON omits it.
     """
 
     name: str
@@ -69,6 +70,12 @@ class Anomaly(msgspec.Struct, frozen=True):
     epoch: int | msgspec.UnsetType = msgspec.UNSET
     requests: list[str] | msgspec.UnsetType = msgspec.UNSET
     lines: list[str] | msgspec.UnsetType = msgspec.UNSET
+    recognition: Recognition | msgspec.UnsetType = msgspec.field(default=msgspec.UNSET, name="recognised")
+
+    @property
+    def recognised(self) -> Recognition | None:
+        """The shipped finding that the anomaly matches or resembles; None if there is none."""
+        return self.recognition or None
 
 
 class Incident(msgspec.Struct, frozen=True):
@@ -154,7 +161,7 @@ class Reading(msgspec.Struct, frozen=True):
 
 
 class AcceptedAnomaly(KnownAnomaly, frozen=True):
-    """An entry of ``--known``, with the anomalies of one run that it matches.
+    """An entry of ``--known`` or a shipped finding, with the anomalies of one run that it matches.
 
     Attributes:
         count: the number of anomalies that it describes. They do not fail the run, unless the entry has expired.
@@ -169,6 +176,12 @@ class AcceptedAnomaly(KnownAnomaly, frozen=True):
         """Combine an entry of ``--known`` with the number of anomalies that it matches, and the first of them."""
         fields = {name: getattr(entry, name) for name in KnownAnomaly.__struct_fields__}
         return AcceptedAnomaly(**fields, count=count, anomalies=list(anomalies))
+
+    @staticmethod
+    def of_shipped(match: Recognition, count: int, anomalies: Sequence[Anomaly]) -> AcceptedAnomaly:
+        """Return the entry for ``count`` anomalies that ``--only-new`` accepts; ``anomalies`` has at least one."""
+        examples = [msgspec.structs.replace(each, recognition=match) for each in anomalies]
+        return AcceptedAnomaly(examples[0].name, match.title, match.link, "", count=count, anomalies=examples)
 
     @property
     def covers(self) -> bool:
@@ -207,7 +220,8 @@ class Results(msgspec.Struct):
         exceeds_assumptions: whether there were faults that the system does not promise to survive.
         warnings: sentences about problems of the run, the file or the check.
         took_s: the CPU seconds of all checks.
-        known: the entries of ``--known``. The anomalies that they cover are here, and no longer in ``verdicts``.
+        known: the entries of ``--known``, and then the shipped findings that ``--only-new`` has accepted. The
+            anomalies that they cover are here, and no longer in ``verdicts``.
         failure: the error with which the run ended, in one sentence.
         incidents: what happened, the most important first. There are none unless ``valid`` is False.
         reach: what the servers did during a run; unset if the cluster cannot say.

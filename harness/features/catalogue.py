@@ -59,5 +59,5 @@ FEATURES: list[type[Feature]] = [
     RequestTracing,
     ExitWatch,
     LibraryBlame,  # after the features that add verdicts
-    Known,  # last, because it may accept the anomalies of all others
+    Known,  # last, because it may label and accept the anomalies of all others
 ]

@@ -1,14 +1,23 @@
-"""``--known``: accepted anomalies do not fail a run. ``checkers.known`` decides which ones an entry covers."""
+"""Known bugs: labels the anomalies that are shipped findings, and applies ``--known`` and ``--only-new``.
+
+``checkers.shipped`` recognises the findings, and ``checkers.known`` decides what the verdict is without them.
+"""
 
 from __future__ import annotations
 
+import contextlib
 from typing import Final
 
+import msgspec
+from msgspec.structs import replace
+
 from quorumquake.checkers.known import accept
+from quorumquake.checkers.shipped.runs import RunRecord, acceptable_anomalies, acceptable_findings, recognise_anomaly
+from quorumquake.harness.check.stored_run import read_description
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.feature import CheckCase, Feature, Settings
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.known import entries_of
@@ -20,31 +29,88 @@ _SECTION: Final = """\
 {%- endif %}</b> ({{ entry.entry.anomaly }}): {{ entry.words(1) }}</p>
 <pre class="lines"><span>{{ entry.example }}</span></pre>
 {% endfor %}"""
+_LABELS: Final = """\
+{% for name, match in labels %}
+<p><b>{{ name }}</b>: {{ match.sentence }}
+{% if match.link.startswith("https://") %}<a href="{{ match.link }}">Read the bug report.</a>{% endif %}</p>
+{% endfor %}"""
+_LIBRARIES: Final = {"client-go": "client-go", "client-rust": "client-rust", "tikv-client": "client-rust"}
 
 
 class Known(Feature):
-    """Moves the accepted anomalies out of the verdicts, and shows them apart."""
+    """Labels the anomalies that match or resemble a shipped finding, and moves accepted ones out of the verdicts."""
 
     amends_early = True
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)
         settings.explained = frozenset(entry.anomaly for entry in spec.accepted)
-
-    @staticmethod
-    def applies(spec: RunSpec) -> bool:
-        return bool(spec.accepted)
+        self._shipped: dict[str, tuple[str, ...]] = {}
+        if spec.only_new:
+            settings.explained |= acceptable_anomalies()
+            self._shipped = acceptable_findings() if spec.shipped is None else spec.shipped
 
     def refuse(self, workload: Workload) -> None:
-        if self.spec.fail_fast:
+        if self.spec.fail_fast and self.spec.accepted:  # no streaming checker reports a shipped finding
             raise UsageError("--fail-fast does not go together with --known: it would end the run at a known anomaly")
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        return accept(results, self.spec.accepted)
+        if results.anomalies() and (versions := _tested_versions(self.spec, case.folder)):
+            record = RunRecord(
+                case.history, versions, self.spec.commit, has_other_library=self.spec.library is not None
+            )
+
+            def labelled(anomaly: Anomaly) -> Anomaly:
+                return replace(anomaly, recognition=recognise_anomaly(anomaly, record, self._shipped) or msgspec.UNSET)
+
+            verdicts = [replace(each, anomalies=list(map(labelled, each.anomalies))) for each in results.verdicts]
+            results = replace(results, verdicts=verdicts)
+        return accept(results, self.spec.accepted, self._shipped)
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
-        known = [entry for entry in entries_of([results.known]) if entry.covers]
-        gist = "accepted, so they do not change the verdict"
-        section = Section("known", "Known anomalies", gist, _SECTION, {"known": known}, "after anomalies", is_open=True)
-        return [section] if known else []
+        sections: list[Section] = []
+        if labels := list(
+            dict.fromkeys((each.name, each.recognised) for each in results.anomalies() if each.recognised)
+        ):
+            title, gist = "Bugs that we have seen before", "these anomalies still count"
+            sections.append(
+                Section("shipped", title, gist, _LABELS, {"labels": labels}, "after anomalies", is_open=True)
+            )
+        if known := [entry for entry in entries_of([results.known]) if entry.covers]:
+            title, gist = "Known anomalies", "accepted, so they do not change the verdict"
+            sections.append(Section("known", title, gist, _SECTION, {"known": known}, "after anomalies", is_open=True))
+        return sections
+
+
+class _Store(msgspec.Struct):
+    version: str = ""
+
+
+class _Described(msgspec.Struct):
+    """The versions in the description of a cluster. One in Docker has its stores by name, and others have a list."""
+
+    pd_version: str = ""
+    stores: dict[str, str] | list[_Store] = []
+    client: str = ""
+
+
+def _tested_versions(spec: RunSpec, folder: RunFolder | None) -> dict[str, list[str]]:
+    """Return the versions of each real component of a run. An empty text stands for an unknown version."""
+    if spec.server.startswith("PostgreSQL") and spec.isolation == "serializable":
+        return {"PostgreSQL": [spec.server.partition(" ")[2]]}
+    if not spec.uses_library:
+        return {}
+    described = _Described()
+    with contextlib.suppress(msgspec.ValidationError):
+        described = msgspec.convert(folder and read_description(folder), _Described)
+    stores = described.stores
+    of_stores = list(stores.values()) if isinstance(stores, dict) else [each.version for each in stores]
+    upgraded = spec.releases[1:]
+    versions = {"TiKV": [*(of_stores or [""]), *upgraded], "PD": [described.pd_version, *upgraded]}
+    if library := spec.library:
+        if component := _LIBRARIES.get(library.name.removeprefix("surrealdb-")):
+            versions[component] = ["" if library.commit else library.version]
+    elif spec.client == "client-go":
+        versions["client-go"] = [described.client.partition(" ")[2]]
+    return versions

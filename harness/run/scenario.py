@@ -44,6 +44,7 @@ _NOT_IN_FILE: Final = (
     "debug-info",
     "mapping",
     "known",
+    "only-new",
     "hosts",
     "image",
     "no-keep-data",

@@ -33,7 +33,12 @@ def features_of(spec: RunSpec) -> Features:
 
 
 def check_of(
-    spec: RunSpec, models: Sequence[str] = (), deadline: float = math.inf, known: Sequence[KnownAnomaly] | None = None
+    spec: RunSpec,
+    models: Sequence[str] = (),
+    deadline: float = math.inf,
+    known: Sequence[KnownAnomaly] | None = None,
+    *,
+    only_new: bool = False,
 ) -> Check:
     """Make the ``Check`` for the histories of a run.
 
@@ -42,7 +47,9 @@ def check_of(
         models: the consistency models that must hold. Empty: the models in the spec, or the workload's claim.
         deadline: when searches give up, in seconds of ``time.process_time()``.
         known: the accepted anomalies; None: the entries that the spec has stored.
+        only_new: whether to accept today's shipped findings, instead of those that the spec has stored, if any.
     """
+    spec = dataclasses.replace(spec, only_new=True, shipped=None) if only_new else spec
     spec = spec if known is None else dataclasses.replace(spec, accepted=tuple(known))
     return Check(features_of(spec), models, deadline)
 

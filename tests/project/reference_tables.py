@@ -13,6 +13,9 @@ from pathlib import Path
 import click
 
 from quorumquake.checkers.anomalies import GROUPS
+from quorumquake.checkers.shipped.catalogue import shipped_findings
+from quorumquake.checkers.shipped.programs import PROVABLE
+from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.campaigns.promises import GUARANTEES
@@ -20,6 +23,7 @@ from quorumquake.harness.cli.help_layout import COMMANDS_BY_TASK, options_by_hea
 from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.option_table import Group
 from quorumquake.harness.config.options import IN_FILE
+from quorumquake.harness.core.known import link_label
 from quorumquake.nemesis.registry import CONNECTION_CUT, NEMESES
 from quorumquake.workloads.parts.registry import WORKLOADS, summary
 
@@ -196,6 +200,18 @@ def states() -> str:
     return table(("state", "runs in which"), [(code([name]), text) for name, text in STATES.items()])
 
 
+def findings() -> str:
+    rows = []
+    for each in shipped_findings().values():
+        versions = each.versions + (f"; fixed in {', '.join(each.fixed_in)}" if each.fixed_in else "")
+        report = f"[{link_label(each.report)}]({each.report})" if each.report else each.remark
+        proofs = [name for name, ids in (("runs", acceptable_findings()), ("programs", PROVABLE)) if each.id in ids]
+        accepted = f"in {' and '.join(proofs)}" if proofs else "no"
+        rows.append((f"[{each.title}](#{each.section})", each.component, versions, each.command, report, accepted))
+    head = ("bug", "component", "versions on which we saw it", "command", "upstream report", "`--only-new` accepts it")
+    return table(head, rows)
+
+
 TABLES: dict[str, Callable[[], str]] = {
     "options": run_options,
     "commands": other_commands,
@@ -207,6 +223,7 @@ TABLES: dict[str, Callable[[], str]] = {
     "bugs": bugs,
     "promises": promises,
     "states": states,
+    "findings": findings,
 }
 
 

@@ -1,0 +1,235 @@
+"""Recognises the shipped findings in the programs of ``fuzz``.
+
+A finding matches only if the record has each link of the cause that docs/findings.md describes, and the model finds
+nothing else wrong in the program. Steps and symptom alone give a resemblance.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from quorumquake.checkers.shipped.catalogue import shipped_findings
+from quorumquake.checkers.store.programs import CRASH, STUCK, Violation, judge
+from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.steps import (
+    ABSENT,
+    READS,
+    UNDONE,
+    WRITES,
+    Exchange,
+    MetLock,
+    Program,
+    Step,
+    StepOutcome,
+    Trace,
+)
+
+_PANIC: Final = "txn record found but not expected"
+# ``rollback_lock`` has found a prewrite's lock beside the commit record. The line in the file differs between releases.
+_PANIC_OF_ROLLBACK: Final = re.compile(
+    rf"{_PANIC}: Write .* lock_type: (?:Put|Delete|Lock),.*location\W+src/storage/txn/actions/check_txn_status\.rs:"
+)
+_RETRIES: Final = 3  # so many equal requests are a loop
+_DECIDED: Final = ("committed", "rolled-back")  # client-go caches these answers
+
+
+class _Case(NamedTuple):
+    """A program that has broken a rule, and the call that broke it."""
+
+    trace: Trace
+    violation: Violation
+    step: Step
+    outcome: StepOutcome
+
+    def is_valid_with(self, repaired: StepOutcome) -> bool:
+        """Return whether the program keeps all rules if the call has this outcome instead."""
+        outcomes = tuple(repaired if each is self.outcome else each for each in self.trace.outcomes)
+        return judge(Trace(self.trace.program, outcomes)) is None
+
+
+def recognise_program(
+    program: Program,
+    outcomes: Sequence[StepOutcome],
+    found: Violation | str,
+    versions: Sequence[str],
+    client_go: str = "",
+) -> Recognition | None:
+    """Return the shipped finding that a failed program matches or resembles; None if there is none.
+
+    Args:
+        program: the program. For a crash it must be the only one that ran.
+        outcomes: what the interpreter has recorded; a crash needs none.
+        found: the rule that it broke, or the text of the server's crash with its location.
+        versions: the versions that the stores report.
+        client_go: the version of client-go. Like an unknown version of a store, an empty one may have any fix.
+    """
+    if isinstance(found, str) or found.rule == CRASH:
+        text = found if isinstance(found, str) else found.explanation
+        is_proven = bool(_PANIC_OF_ROLLBACK.search(text)) and _repeats_lock_and_prewrite(program)
+        candidates = {"late-lock-panic": is_proven} if _PANIC in text else {}
+    else:
+        trace = Trace(program, tuple(outcomes))
+        case = _Case(trace, found, *trace.rows()[found.steps[0] - 1][1:])
+        candidates = {name: proves(case) for name, (resembles, proves) in _MATCHERS.items() if resembles(case)}
+    if not candidates:
+        return None
+    name = max(candidates, key=candidates.__getitem__)
+    finding = shipped_findings()[name]
+    if not candidates[name]:
+        return finding.resemblance()
+    return finding.match([client_go] if finding.component == "client-go" else versions)
+
+
+def _repeats_lock_and_prewrite(program: Program) -> bool:
+    """Return whether a transaction undoes a fair lock, commits its key, and then repeats the lock and the prewrite."""
+    for undone in (step for step in program.steps if (step.call, step.mode) == ("fair-lock", UNDONE)):
+        later = (step for step in program.steps[program.steps.index(undone) :] if step.txn == undone.txn)
+        of_key = (step for step in later if undone.keys in step.keys or not step.keys)
+        calls = (
+            f"repeat {step.mode}" if step.call == "repeat" else step.call for step in of_key if step.mode != UNDONE
+        )
+        names = ("lock" if call in (*WRITES, "lock-if-exists") else call for call in calls)
+        if all(name in names for name in ("lock", "commit", "repeat lock", "repeat prewrite")):  # in this order
+            return True
+    return False
+
+
+# Calls that stay open.
+
+
+def _is_stuck_after_late_lock(case: _Case) -> bool:
+    steps = case.trace.program.steps
+    return case.violation.rule == STUCK and any((step.call, step.mode) == ("repeat", "lock") for step in steps)
+
+
+class _Wait(NamedTuple):
+    """The pessimistic lock that a stuck call meets again and again, and the requests about the lock's transaction.
+
+    Attributes:
+        statuses: all answers about the state of that transaction, the latest last.
+        since: the requests about it since the store granted the lock.
+    """
+
+    lock: MetLock
+    statuses: list[Exchange]
+    since: list[Exchange]
+
+
+def _wait_of(case: _Case) -> _Wait | None:
+    """Return what a stuck call waits for, if no store was asked to remove that lock, and all else is valid."""
+    exchanges = sorted(case.outcome.exchanges, key=lambda each: each.last)
+    loop = next((each for each in reversed(exchanges) if each.request != "resolve"), None)  # it still goes on
+    if loop is None or loop.txn != case.step.txn or loop.times < _RETRIES or case.step.call in READS:
+        return None
+    lock = loop.lock
+    if lock is None or not lock.pessimistic or not case.is_valid_with(replace(case.outcome, stuck=False)):
+        return None
+    of_owner = [each for each in exchanges if each.txn == lock.txn]
+    granted = [
+        each.last for each in of_owner if (each.request, each.answer) == ("lock", "accepted") and lock.key in each.keys
+    ]
+    if not granted:
+        return None
+    since = [each for each in of_owner if each.last > granted[-1]]
+    if any(_should_remove(each, lock) for each in since):
+        return None  # the store has kept the lock, which is another bug
+    return _Wait(lock, [each for each in of_owner if each.request == "status"], since)
+
+
+def _should_remove(exchange: Exchange, lock: MetLock) -> bool:
+    if exchange.request == "status":
+        return exchange.keys == lock.key and exchange.answer != "alive"
+    return exchange.request in ("resolve", "unlock") and (lock.key in exchange.keys or not exchange.keys)
+
+
+def _resolves_only_async_keys(case: _Case) -> bool:
+    """Return whether each retry resolves the keys of an async commit, among which the locked key is not."""
+    wait = _wait_of(case)
+    if wait is None or not wait.statuses:
+        return False
+    status = wait.statuses[-1]
+    resolves = any(each.request == "resolve" and each.times >= _RETRIES for each in wait.since)
+    return status.answer == "async" and wait.lock.key not in status.listed and resolves
+
+
+def _trusts_cached_status(case: _Case) -> bool:
+    """Return whether the lock names itself as primary, client-go knows the transaction's end, and does nothing."""
+    wait = _wait_of(case)
+    if wait is None or not wait.statuses:
+        return False
+    is_idle = all(each.times < _RETRIES or each.last <= wait.statuses[-1].last for each in wait.since)
+    return wait.lock.key == wait.lock.primary and wait.statuses[-1].answer in _DECIDED and is_idle
+
+
+# Wrong answers.
+
+
+def _is_false_failure_with_check(case: _Case) -> bool:
+    kinds = {kind for step in case.trace.program.steps if step.txn == case.step.txn for kind in step.kinds}
+    is_async = case.step.mode in ("async", "one-phase")
+    return case.violation.rule == "false-failure" and is_async and kinds >= {"insert", "delete"}
+
+
+def _failed_at_unlisted_check(case: _Case) -> bool:
+    """Return whether each denied commit had prewritten all listed keys, and failed at a key that it only checks."""
+    denied = [(step, outcome) for _, step, outcome in case.trace.rows() if outcome.committed]
+    return case.violation.by_library and all(_has_unlisted_check(case.trace, *each) for each in denied)
+
+
+def _has_unlisted_check(trace: Trace, commit: Step, outcome: StepOutcome) -> bool:
+    prewrites = [each for each in outcome.exchanges if (each.txn, each.request) == (commit.txn, "async-prewrite")]
+    listed = {key for each in prewrites for key in each.listed}
+    written = {key for each in prewrites if each.answer in ("accepted", "unknown") for key in each.keys}
+    failed = {key for each in prewrites if each.answer in ("refused", "locked") for key in each.keys} - written
+    calls: dict[str, list[str]] = {}
+    for _, step, out in trace.rows():
+        if step.txn == commit.txn and step.call in WRITES and step.mode != UNDONE and out.status == "ok":
+            calls.setdefault(step.keys, []).append(step.call)
+    checked = {key for key, made in calls.items() if (made[0], made[-1]) == ("insert", "delete")}
+    return bool(listed and failed) and listed <= written and failed <= checked - listed
+
+
+def _is_repeated_shared_lock(case: _Case) -> bool:
+    return case.step.call == "shared-lock" and case.violation.anomaly_in(case.trace) == "wrong-retry"
+
+
+def _lost_values_in_retry(case: _Case) -> bool:
+    """Return whether the store gave right values in the answer that was lost, and none in its answer to the retry."""
+    values = dict(case.outcome.values)
+    answered: dict[str, list[str]] = {}
+    for each in sorted(case.outcome.exchanges, key=lambda each: each.first):
+        if (each.txn, each.request, each.answer) == (case.step.txn, "shared-lock", "accepted"):
+            for key, value in each.values:
+                answered.setdefault(key, []).append(value)
+    lost = {key: said[0] for key, said in answered.items() if values.get(key) == said[-1] == ABSENT}
+    return case.is_valid_with(replace(case.outcome, values=tuple((values | lost).items())))
+
+
+def _is_open_reverse_scan(case: _Case) -> bool:
+    return case.step.call == "open-reverse-scan" and case.violation.rule == "wrong-snapshot"
+
+
+def _asked_no_region(case: _Case) -> bool:
+    """Return whether client-go asked none of the scan's regions, and the program is valid without such scans."""
+    rows = case.trace.rows()
+    empty = [out for _, step, out in rows if step.call == "open-reverse-scan" and out.unasked == step.keys]
+    others = tuple(replace(out, status="fail") if out in empty else out for out in case.trace.outcomes)
+    return case.violation.by_library and case.outcome in empty and judge(Trace(case.trace.program, others)) is None
+
+
+# By the id of a finding: whether a case has its symptom, and whether the record proves its cause.
+_MATCHERS: Final[dict[str, tuple[Callable[[_Case], bool], Callable[[_Case], bool]]]] = {
+    "lock-beside-async-commit": (
+        lambda case: _is_stuck_after_late_lock(case) and bool(case.trace.program.kinds & {"async", "one-phase"}),
+        _resolves_only_async_keys,
+    ),
+    "late-primary-lock": (_is_stuck_after_late_lock, _trusts_cached_status),
+    "unlisted-check": (_is_false_failure_with_check, _failed_at_unlisted_check),
+    "repeated-shared-lock": (_is_repeated_shared_lock, _lost_values_in_retry),
+    "open-reverse-scan": (_is_open_reverse_scan, _asked_no_region),
+}
+PROVABLE: Final = frozenset(("late-lock-panic", *_MATCHERS))  # the findings that a program can match
