@@ -61,7 +61,7 @@ class Settings:
 
 
 class AddedFaults(NamedTuple):
-    """What a feature adds to a run whose options name no faults."""
+    """What a feature adds to a run whose options name no faults, or the set ``deep``."""
 
     nemeses: tuple[str, ...] = ()  # besides those of ``all``; the run gets the ones that its cluster supports
     workload_options: Mapping[str, Any] = {}  # that suit these faults; they apply only if the user sets none of them
@@ -180,7 +180,7 @@ class Feature:
 
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
-        """Return the faults to add if the user names none. This hook runs whether or not ``applies`` is true."""
+        """Return the faults to add by default, or for ``deep``. This hook runs whether or not ``applies`` is true."""
         return AddedFaults()
 
     @staticmethod

@@ -7,16 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from importlib import import_module
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
 from quorumquake.cluster.api import ASPECTS, FAULT_ABILITIES, WHY_UNLISTED, Capability, Node
+from quorumquake.harness.config.fault_choice import MINUS
 from quorumquake.harness.config.option_types import NONE
-from quorumquake.harness.core.errors import EnvironmentFailure, unknown_name
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.replaced import warn_replaced
-from quorumquake.harness.history.fault_table import TABLE, KindRow
+from quorumquake.harness.history.fault_table import TABLE, KindRow, nemesis_row
 from quorumquake.nemesis.effects import Commanded
 from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Wording
 from quorumquake.nemesis.situation import Situation, Topology
@@ -25,6 +26,13 @@ from quorumquake.nemesis.targets import FaultParams
 T = TypeVar("T")
 
 ALL: Final = "all"
+DEEP: Final = "deep"
+# The names that stand for many nemeses, each with its line in ``quorumquake list faults``.
+SETS: Final = {
+    ALL: "the usual faults that the cluster has; all,NAME adds one, and all,-NAME takes one away",
+    DEEP: "the faults that --deep plans: all, and in Docker also "
+    + ", ".join(row.name for row in TABLE if row.in_deep),
+}
 CLOCK: Final = "clock"
 CONNECTION_CUT: Final = "connection-cut"
 CLIENT_PARTITION: Final = "client-partition"
@@ -144,27 +152,74 @@ def names_of(kinds: Iterable[str]) -> tuple[str, ...]:
     return (*(name for name, nemesis in NEMESES.items() if wanted & set(nemesis.kinds)), *own)
 
 
+class NemesisOption(NamedTuple):
+    """The value of ``--nemesis``, taken apart.
+
+    Attributes:
+        base: the larger one of the ``SETS`` that it has; empty if it has none.
+        named: the nemeses that it names one by one.
+        removed: the nemeses that it takes away from the set.
+    """
+
+    base: str
+    named: tuple[str, ...]
+    removed: tuple[str, ...]
+
+    @staticmethod
+    def of(names: Iterable[str]) -> NemesisOption:
+        """Read the names. Raise a UsageError if one is unknown, or cannot be taken away."""
+        names = tuple(names)
+        base = DEEP if DEEP in names else ALL if ALL in names else ""
+        named = tuple(name for name in names if name not in SETS and not name.startswith(MINUS))
+        removed = tuple(name.removeprefix(MINUS) for name in names if name.startswith(MINUS))
+        require_names("nemesis", [name for name in named if name not in NEMESES], [*NEMESES, *SETS, NONE])
+        for name in removed:
+            if name in SETS:
+                raise UsageError(f"--nemesis takes away only single faults, and {name} is a set: omit -{name}")
+            require_names("nemesis", [name], NEMESES)
+            if name in named:
+                raise UsageError(f"--nemesis has both {name} and -{name}: omit one of them")
+            if not base:
+                raise UsageError(f"--nemesis can take {name} away only from a set: add {ALL} or {DEEP}")
+            if not is_in(base, name):
+                raise UsageError(f"--nemesis {base} does not include {name}: omit -{name}")
+        return NemesisOption(base, named, removed)
+
+    def beyond_all(self) -> tuple[str, ...]:
+        """Return the nemeses for which a cluster may need extra parts: the named ones, and those that ``deep`` adds."""
+        added = [name for name in NEMESES if self.base == DEEP and nemesis_row(name).in_deep]
+        return (*self.named, *(name for name in added if name not in self.removed))
+
+    def take_away(self, names: Iterable[str]) -> tuple[str, ...]:
+        """Return these nemeses without the removed ones. Raise a UsageError if that leaves none."""
+        kept = tuple(name for name in names if name not in self.removed)
+        if self.removed and not kept:
+            raise UsageError(f"--nemesis takes away every fault that this cluster has: use --nemesis {NONE}")
+        return kept
+
+
+def is_in(base: str, name: str) -> bool:
+    """Return whether one of the ``SETS`` includes a nemesis on a cluster that supports it."""
+    return NEMESES[name].in_all or (base == DEEP and nemesis_row(name).in_deep)
+
+
 def expand(names: Iterable[str], capabilities: Capabilities, nodes: Sequence[Node] | None = None) -> tuple[str, ...]:
-    """Replace ``all`` by the names of all nemeses that this cluster supports and TiKV promises to survive.
+    """Replace ``all`` or ``deep`` by those of its nemeses that this cluster supports, and that no ``-NAME`` takes away.
 
     Returns each name once, in the order of ``NEMESES``. See ``select`` for ``nodes``.
 
     Raises:
-        UsageError: a name is unknown.
-        EnvironmentFailure: ``all`` was requested, and this cluster supports nothing.
+        UsageError: a name is wrong.
+        EnvironmentFailure: a set was requested, and this cluster supports nothing.
     """
-    requested: set[str] = set()
-    for name in names:
-        if name == ALL:
-            if not (available := _available(capabilities, nodes)):
-                reasons = dict.fromkeys(_why_unavailable(fault, capabilities, nodes) for fault in FAULTS.values())
-                raise EnvironmentFailure(f"no fault is available here: {'; '.join(filter(None, reasons))}")
-            requested |= available
-        elif name in NEMESES:
-            requested.add(name)
-        else:
-            raise unknown_name("nemesis", name, [*NEMESES, ALL, NONE])
-    return (*(name for name in NEMESES if name in requested), *sorted(filter(is_own, requested)))
+    option = NemesisOption.of(names)
+    requested = set(option.named)
+    if option.base:
+        if not (available := _available(capabilities, nodes, option.base)):
+            reasons = dict.fromkeys(_why_unavailable(fault, capabilities, nodes) for fault in FAULTS.values())
+            raise EnvironmentFailure(f"no fault is available here: {'; '.join(filter(None, reasons))}")
+        requested |= available
+    return option.take_away((*(name for name in NEMESES if name in requested), *sorted(filter(is_own, requested))))
 
 
 def select(names: Sequence[str], capabilities: Capabilities, nodes: Sequence[Node] | None = None) -> Selection:
@@ -205,13 +260,9 @@ def why_unavailable(name: str, capabilities: Capabilities, nodes: Sequence[Node]
     return "; ".join(dict.fromkeys(reasons)) if all(reasons) else ""
 
 
-def _available(capabilities: Capabilities, nodes: Sequence[Node] | None) -> set[str]:
-    """The names that ``all`` stands for on this cluster."""
-    return {
-        name
-        for name, nemesis in NEMESES.items()
-        if nemesis.in_all and not all(_why_unavailable(fault, capabilities, nodes) for fault in nemesis.faults)
-    }
+def _available(capabilities: Capabilities, nodes: Sequence[Node] | None, base: str = ALL) -> set[str]:
+    """The names that a set stands for on this cluster."""
+    return {name for name in NEMESES if is_in(base, name) and not why_unavailable(name, capabilities, nodes)}
 
 
 def _why_unavailable(fault: Fault, capabilities: Capabilities, nodes: Sequence[Node] | None) -> str:

@@ -19,7 +19,7 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.run.chosen_driver import driver_of
 from quorumquake.harness.run.clusters import faults_on_hosts
 from quorumquake.harness.system.version import own_version
-from quorumquake.nemesis.registry import ALL
+from quorumquake.nemesis.registry import ALL, SETS
 from quorumquake.workloads.parts.registry import APPLICATION, mistake_option, options_in_file, workload_options
 
 _FIXES_LENGTH: Final = frozenset(("time-limit", "target", "epoch-size"))
@@ -29,7 +29,7 @@ class AskedRun(NamedTuple):
     """The run that the user asked for, before the harness knows what the cluster can do.
 
     Attributes:
-        options: the value of every option. ``nemesis`` may still include ``all``.
+        options: the value of every option. ``nemesis`` may still include ``all``, ``deep`` and ``-NAME``.
         given: the names of the options that the user or a feature has set.
         given_to_workload: the names of the workload's options that the user has set.
         has_auto_rate: whether the harness must choose the rate; ``options.rate`` is then 0.
@@ -94,7 +94,7 @@ def _nemesis_names(fields: Mapping[str, Any], cluster: ClusterChoice) -> tuple[s
     if bug is not None and bug not in BUGS:
         raise unknown_name("bug", bug, BUGS)
     names = faults_on_hosts(fields["hosts"], fields["nemesis"]) if fields["hosts"] else fields["nemesis"]
-    if cluster.in_kubernetes and ALL in (names or ()):
+    if cluster.in_kubernetes and not SETS.keys().isdisjoint(names or ()):
         raise UsageError("on Kubernetes, name each fault that you allow, such as --nemesis partition,kill,pause")
     if names is not None:
         return tuple(names)

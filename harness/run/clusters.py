@@ -46,6 +46,7 @@ from quorumquake.nemesis.registry import (
     NEMESES,
     OWN,
     RAFT,
+    SETS,
     takes_stores_away,
 )
 from quorumquake.workloads.parts.registry import WORKLOADS, Traits, judges_only_timestamps, traits_of
@@ -230,7 +231,7 @@ def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
     own = read_hosts(Path(path)).faults
     if taken := [name for name in own if name in (*NEMESES, ALL, NONE)]:
         raise UsageError(f"{path}: [faults.{taken[0]}] has the name of one of quorumquake's faults: choose another")
-    if names is None or ALL in names:
+    if names is None or any(name in SETS and name not in own for name in names):
         some = ",".join(own or ("partition", "kill", "pause"))
         raise UsageError(f"with --hosts, name each fault that you allow, such as --nemesis {some}")
     require_names("nemesis", [name for name in names if name not in NEMESES], [*own, *NEMESES])

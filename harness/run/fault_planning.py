@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Sequence
 
 import msgspec
@@ -9,13 +10,14 @@ import msgspec
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import UserHosts
 from quorumquake.cluster.tikv.layout import replicas_of
-from quorumquake.harness.config.fault_choice import FaultChoice
+from quorumquake.harness.config.fault_choice import MINUS, FaultChoice
 from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Settings
+from quorumquake.harness.history.fault_table import needs_disks, nemesis_row
 from quorumquake.harness.run.clusters import (
     offer_of,
 )
@@ -23,9 +25,11 @@ from quorumquake.nemesis.blast_radius import narrow, require_allowed
 from quorumquake.nemesis.clock_faults import StaleLease
 from quorumquake.nemesis.registry import (
     ALL,
+    DEEP,
     FAULTS,
     NEMESES,
     RAFT,
+    NemesisOption,
     Selection,
     expand,
     names_of,
@@ -50,26 +54,43 @@ from quorumquake.workloads.parts.client import Keyspace
 
 
 def choose_faults(options: RunOptions, added: tuple[str, ...]) -> FaultChoice:
-    """Replace ``all`` in ``--nemesis`` by the nemeses that the cluster supports.
+    """Replace ``all`` or ``deep`` in ``--nemesis`` by the nemeses that the cluster supports and the user has kept.
 
     Args:
         options: the options of the run.
         added: the nemeses that features add to ``all``. A short run may leave out the disruptive ones.
 
     Raises:
-        UsageError: a name is unknown.
+        UsageError: a name is wrong.
         EnvironmentFailure: the cluster supports no fault.
     """
-    names = options.nemesis
-    asked = None if options.simulated else names
-    if ALL not in names:
-        return FaultChoice(expand(names, {}), asked)
+    option = NemesisOption.of(options.nemesis)
+    names = dict.fromkeys(ALL if name == DEEP else name for name in options.nemesis)
+    asked = None if options.simulated else tuple(sorted(names, key=lambda name: name.startswith(MINUS)))
+    if not option.base:
+        return FaultChoice(expand(option.named, {}), asked)
     offer = offer_of(options, prepared_for=added)
-    usual = expand(names, offer.capabilities, offer.nodes)
+    usual = expand([ALL, *option.named], offer.capabilities, offer.nodes)
     possible = [name for name in added if not why_unavailable(name, offer.capabilities, offer.nodes)]
-    expendable = [name for name in usual if name not in names] if options.cluster_choice.own_real_servers else []
-    expendable += [name for name in possible if any(fault.recovery_ms for fault in NEMESES[name].faults)]
-    return FaultChoice(expand([*usual, *possible], {}), asked, tuple(expendable), added=added)
+    injected = option.take_away(expand([*usual, *possible], {}))
+    own = usual if options.cluster_choice.own_real_servers else ()
+    expendable = [name for name in (*own, *filter(_is_disruptive, possible)) if name not in option.named]
+    return FaultChoice(injected, asked, tuple(name for name in expendable if name in injected), added=added)
+
+
+def _is_disruptive(name: str) -> bool:
+    return any(fault.recovery_ms for fault in NEMESES[name].faults)
+
+
+def keeping_disks(options: RunOptions, choice: FaultChoice) -> RunOptions:
+    """Return the options with ``--disks`` if the user took away the nemesis that gave disks to other faults too."""
+    giving = tuple(name for name in choice.removed if needs_disks(name))
+    are_used = any(kind.disk for name in choice.injected for kind in nemesis_row(name).kinds)
+    if options.docker is None or not giving or not are_used:
+        return options
+    if why_unavailable(giving[0], *offer_of(options, prepared_for=giving)):
+        return options
+    return dataclasses.replace(options, docker=dataclasses.replace(options.docker, disks=True))
 
 
 def fit_faults(
@@ -84,14 +105,16 @@ def fit_faults(
     if options.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in choice.injected:
         raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
     capabilities = cluster.capabilities()
-    selection = select(choice.injected, capabilities, cluster.nodes)
-    skipped = dict(selection.skipped)
-    for name in choice.added:
+    # With ``all``, the selection says what the cluster lacks, although the run does not have all that it supports.
+    selection = select([*choice.injected, ALL] if choice.removed else choice.injected, capabilities, cluster.nodes)
+    unwanted = {kind for name in choice.removed for kind in NEMESES[name].kinds}
+    skipped = {what: reason for what, reason in selection.skipped.items() if what.split()[0] not in unwanted}
+    for name in choice.wanted_additions:
         if name not in (*choice.injected, *choice.left_out):
             skipped[name] = why_unavailable(name, capabilities, cluster.nodes)
     choice = _within_time_limit(choice, options, settings)
     kinds = selection.kinds
-    if choice.left_out:
+    if choice.left_out or choice.removed:
         kinds = tuple(kind for kind in kinds if names_of([kind])[0] in choice.injected)
     return choice, msgspec.structs.replace(selection, kinds=kinds, skipped=skipped)
 
@@ -101,7 +124,7 @@ def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Setti
     if not choice.expendable or choice.left_out or options.faults is not None:
         return choice
     left_out = choose_left_out(
-        [name for name in choice.injected if name in choice.expendable or name not in choice.added],
+        [name for name in choice.injected if name not in choice.added or _is_disruptive(name)],
         choice.expendable,
         Streams(options.seed)("left out"),
         limit_ns=options.time_limit_ns,

@@ -51,13 +51,14 @@ from quorumquake.harness.run.clusters import (
 from quorumquake.harness.run.fault_planning import (
     choose_faults,
     fit_faults,
+    keeping_disks,
     limit_to_hosts,
     make_schedule,
     notes_on_faults,
     topology_of,
 )
 from quorumquake.harness.run.stored import features_of
-from quorumquake.nemesis.registry import ALL, Selection
+from quorumquake.nemesis.registry import ALL, DEEP, Selection
 from quorumquake.nemesis.schedule import (
     Schedule,
 )
@@ -266,12 +267,14 @@ def spec_of(
 
     options = asked.options
     added_nemeses: tuple[str, ...] = ()
-    if ALL in options.nemesis and (nemesis_is_default or "nemesis" not in asked.given):
+    is_default = nemesis_is_default or "nemesis" not in asked.given
+    if DEEP in options.nemesis or (ALL in options.nemesis and is_default):
         for feature in FEATURES:
             added = feature.added_faults(asked.options)
             added_nemeses += added.nemeses
             options = _suited_to(added, options, asked.given_to_workload)
     faults = choose_faults(options, added_nemeses)
+    options = keeping_disks(options, faults)
     load = ChosenLoad(options.rate, options.concurrency)
     if asked.has_auto_rate:
         load = choose_load(options, keeps_concurrency="concurrency" in asked.given)

@@ -31,7 +31,7 @@ from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run_here
 from quorumquake.harness.run.scenario import read_scenario
-from quorumquake.nemesis.registry import FAULTS, NEMESES, expand
+from quorumquake.nemesis.registry import FAULTS, NEMESES, NemesisOption, expand
 from quorumquake.nemesis.targets import Aim
 from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, workload_class
 from tests.project import reference_tables
@@ -103,8 +103,7 @@ def test_command_lines_are_valid(line):
         return
     assert ":" in given["workload"] or workload_class(given["workload"])  # the reader has written one with a colon
     assert given["bug"] is None or given["bug"] in {**BUGS, **mistakes()}
-    for nemesis in given["nemesis"] or ["all"]:
-        assert nemesis in {*NEMESES, "all", "none"}
+    NemesisOption.of(name for name in given["nemesis"] or () if name != "none")
 
 
 @pytest.mark.parametrize(

@@ -29,6 +29,7 @@ from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds, S
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.fault_table import TABLE
 from quorumquake.harness.history.history import History
+from quorumquake.nemesis.registry import ALL, DEEP
 from quorumquake.nemesis.schedule_builder import ElectionTimes
 from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, HOT_NEEDS, LONG_RUN
@@ -89,6 +90,8 @@ class Deep(Feature):
 
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
+        if DEEP in options.nemesis and not options.deep:  # without its stores and elections, it would plan other faults
+            raise UsageError(f"--nemesis {DEEP} needs --deep: add it, or use --nemesis {ALL}")
         if options.deep and options.cluster_choice.own_real_servers and not options.target:
             wider = _WIDER_WORKLOADS.get(options.workload, {})
             return AddedFaults(ADDED, wider, _more_operations(options), _draw_tick_ms(options))
@@ -164,7 +167,7 @@ class Deep(Feature):
             missed.append("garbage collection")
         coverage = results.details_of(Coverage.name)
         in_summary = coverage.get(NEVER_VERIFIED, ())
-        added = [name for name in FaultChoice.of(self.spec).added if name not in in_summary]
+        added = [name for name in FaultChoice.of(self.spec).wanted_additions if name not in in_summary]
         missed += [f"fault {name}" for name in added if not coverage.get("faults", {}).get(name, {}).get("verified")]
         if missed:
             results.warnings.append(f"this deep run had no {either(missed)}")

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from quorumquake.cluster import tikv_in_docker
 from quorumquake.harness.cli import commands
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.run.clusters import without_engine
@@ -16,7 +17,7 @@ SLOW_SEED = 2  # it draws the long tick
 
 @pytest.fixture(autouse=True)
 def _without_docker(monkeypatch, tmp_path):
-    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
+    monkeypatch.setattr(tikv_in_docker, "engine_answers", lambda: False)
     monkeypatch.chdir(tmp_path)
     with without_engine(lambda _: None):
         yield
