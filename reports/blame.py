@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from quorumquake.checkers.library.blame import blames_cluster
-from quorumquake.checkers.library.mistakes import RELAY
+from quorumquake.checkers.library.mistakes import TAP
 from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.core.verdict import Results
 
 
 def _gaps(results: Results) -> list[str] | None:
     """Return why a mistake of the library may have gone unseen; None if the run had no driver."""
-    return next((verdict.assumed for verdict in results.verdicts if verdict.checker == RELAY), None)
+    return next((verdict.assumed for verdict in results.verdicts if verdict.checker == TAP), None)
 
 
 def culprit_words(results: Results) -> str:
@@ -24,7 +24,7 @@ def culprit_words(results: Results) -> str:
 
 
 def origin_words(results: Results) -> str:
-    """Return a space and a sentence on what the relay shows of the origin of anomalies, unless the run is valid."""
+    """Return a space and a sentence on what the tap shows of the origin of anomalies, unless the run is valid."""
     gaps = _gaps(results)
     if gaps is None or results.valid is True:
         return ""
@@ -32,5 +32,5 @@ def origin_words(results: Results) -> str:
         doubt = " So the origin of an anomaly in the data is undecided: it may be TiKV or the library."
         return f" {upper_first(printable(gaps[0], 300))}.{doubt if results.anomalies() else ''}"
     if any(map(blames_cluster, results.verdicts)):
-        return " The relay saw no mistake of the library that can explain the anomaly of TiKV."
+        return " The tap saw no mistake of the library that can explain the anomaly of TiKV."
     return ""

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from quorumquake.checkers.bank.half_commits import UNEXPLAINED
 from quorumquake.checkers.client_library import CLIENT_ERRORS, CLIENT_LIBRARY, VERDICTS
 from quorumquake.checkers.known import are_allowed
-from quorumquake.checkers.library.mistakes import RELAY, NotedMistake
+from quorumquake.checkers.library.mistakes import TAP, NotedMistake
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.mistakes import UNWATCHED, Mistake
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, READ, READBACK, STALE_READ, transactions_in
@@ -28,7 +28,7 @@ from quorumquake.harness.history.history import History
 
 CLIENT_DAMAGE: Final = "client-damage"  # the name of an anomaly that the library can have caused
 EXCUSED: Final = "the client's mistakes can explain its anomalies, which may hide others"
-_KILLED: Final = "a client ended during a transaction, and what the relay had seen of it is lost"
+_KILLED: Final = "a client ended during a transaction, and what the tap had seen of it is lost"
 
 # No write of the workload can cause these.
 _NEVER_OF_CLIENT: Final = frozenset(
@@ -161,13 +161,13 @@ def shift_blame(verdicts: Sequence[Verdict], causes: Causes, context: CheckConte
     """Return the verdicts with each anomaly that the library can have caused moved to the verdict on the library.
 
     A checker that has no other anomaly becomes unknown. If a killed client can have caused all remaining anomalies,
-    the verdict on the relay says so.
+    the verdict on the tap says so.
     """
     damage: list[Anomaly] = []
     judged = [_without_damage(each, causes, context, damage) if blames_cluster(each) else each for each in verdicts]
     left = [(verdict.checker, anomaly) for verdict in filter(blames_cluster, judged) for anomaly in verdict.anomalies]
     if left and all(causes.may_lack_note(*each) for each in left):
-        judged = [replace(each, assumed=[*each.assumed, _KILLED]) if each.checker == RELAY else each for each in judged]
+        judged = [replace(each, assumed=[*each.assumed, _KILLED]) if each.checker == TAP else each for each in judged]
     return [_with_damage(each, damage, context) if each.checker == CLIENT_LIBRARY else each for each in judged]
 
 

@@ -1,4 +1,4 @@
-"""Reports the mistakes of a library that its operations have noted; see ``cluster.tikv.clients.wire``."""
+"""Reports the mistakes of a library that its operations have noted; see ``cluster.tikv.clients.tap``."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.store.old_reads import mentions
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import without_numbers
-from quorumquake.harness.core.mistakes import DRIVER_FAILURE, RELAY_FAILURE, UNWATCHED, Mistake
+from quorumquake.harness.core.mistakes import DRIVER_FAILURE, TAP_FAILURE, UNWATCHED, Mistake
 from quorumquake.harness.core.op import CLIENT_MISTAKES
 from quorumquake.harness.core.text import count, instant, listed
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
 
-RELAY: Final = "relay"  # the name of the verdict on what the relay has seen
-NO_RELAY: Final = "aborted reads were not checked, because no relay watched the library"
-_PARTLY_WATCHED: Final = "the relay did not see the requests of some operations"
+TAP: Final = "relay"  # the verdict on what the tap has seen, by the name that stored results have
+NO_TAP: Final = "aborted reads were not checked, because no tap watched the library"
+_PARTLY_WATCHED: Final = "the tap did not see the requests of some operations"
 
 
 class NotedMistake(NamedTuple):
@@ -51,7 +51,7 @@ class LibraryMistakes:
 
     def __init__(self, library: str, noted: Sequence[NotedMistake]) -> None:
         self._library = library
-        self._noted = [each for each in noted if each.mistake.name not in (UNWATCHED, RELAY_FAILURE)]
+        self._noted = [each for each in noted if each.mistake.name not in (UNWATCHED, TAP_FAILURE)]
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Group the mistakes. If there is one, ``--client-anomalies`` decides the verdict."""
@@ -83,12 +83,12 @@ class LibraryMistakes:
         return [invoked], text
 
 
-def judge_relay(noted: Sequence[NotedMistake], *, has_relay: bool) -> Verdict:
-    """Return the verdict on the relay. It has ``assumed`` if a mistake of the library may have gone unseen."""
-    if not has_relay:
-        return Verdict(RELAY, valid=True, assumed=[NO_RELAY])
-    gaps = {mistake.name: mistake.text for _, mistake in reversed(noted) if mistake.name in (UNWATCHED, RELAY_FAILURE)}
-    if RELAY_FAILURE in gaps:
-        note = f"the relay of quorumquake failed, which is no fault of the client or of TiKV: {gaps[RELAY_FAILURE]}"
-        return Verdict(RELAY, "unknown", note=note, assumed=[_PARTLY_WATCHED])
-    return Verdict(RELAY, valid=True, note=gaps.get(UNWATCHED, ""), assumed=[_PARTLY_WATCHED] if gaps else [])
+def judge_tap(noted: Sequence[NotedMistake], *, has_tap: bool) -> Verdict:
+    """Return the verdict on the tap. It has ``assumed`` if a mistake of the library may have gone unseen."""
+    if not has_tap:
+        return Verdict(TAP, valid=True, assumed=[NO_TAP])
+    gaps = {mistake.name: mistake.text for _, mistake in reversed(noted) if mistake.name in (UNWATCHED, TAP_FAILURE)}
+    if TAP_FAILURE in gaps:
+        note = f"the tap of quorumquake failed, which is no fault of the client or of TiKV: {gaps[TAP_FAILURE]}"
+        return Verdict(TAP, "unknown", note=note, assumed=[_PARTLY_WATCHED])
+    return Verdict(TAP, valid=True, note=gaps.get(UNWATCHED, ""), assumed=[_PARTLY_WATCHED] if gaps else [])

@@ -26,7 +26,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 TRAFFIC_S: Final = 2.0  # for a client to send something to the nodes
 RELEASE_S: Final = 10.0  # for a busy harness to pass on what it has held
 POLL_S: Final = 0.02
-_NO_RELAY: Final = Capability(False, "with this client library it needs the relay of --cluster docker")
+_NO_TAP: Final = Capability(False, "with this client library it needs the tap of --cluster docker")
 
 
 def cut_capability(client: Library, proxy: Proxy | None) -> Capability:
@@ -34,7 +34,7 @@ def cut_capability(client: Library, proxy: Proxy | None) -> Capability:
     lacking = []
     if isinstance(client, LibraryFacts):
         if not client.has_relay:
-            return _NO_RELAY
+            return _NO_TAP
     elif client != CLIENT_GO:
         lacking.append(f"--client {CLIENT_GO}")
     if proxy is None:
@@ -49,7 +49,7 @@ def driver_capabilities(client: Library) -> dict[str, Capability]:
     if client.has_own_faults:
         return dict.fromkeys((DISTURB_REQUESTS, HURRY_COMMITS), Capability(available=True))
     return {
-        DISTURB_REQUESTS: Capability(available=True) if client.has_relay else _NO_RELAY,
+        DISTURB_REQUESTS: Capability(available=True) if client.has_relay else _NO_TAP,
         HURRY_COMMITS: Capability(False, f"it needs {CLIENT_GO}"),
     }
 

@@ -22,7 +22,7 @@ from quorumquake.cluster.api.raft import RaftRule, RaftTally
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.harness.core.errors import EnvironmentFailure
 
-CONNECT_S: Final = 4.5  # below ``dialLimit`` in routes.go
+CONNECT_S: Final = 4.5  # below ``dialLimit`` in forward/ends.go
 ANSWER_S: Final = 30.0
 _SPARE_SOCKETS: Final = 16  # made at once, because without root each request starts a process in a helper container
 # The first name of each pair is for TiKV's gRPC, and the second for stores that are written in Go.

@@ -19,7 +19,7 @@ class LibraryFacts(msgspec.Struct, frozen=True):
         version: its version.
         commit: the commit of the user's checkout; empty without one.
         can: the driver's abilities, in the words of docs/reference/driver-protocol.md.
-        has_relay: whether a relay watches what the library sends.
+        has_relay: whether a tap watches what the library sends. Stored specs have this name.
         has_own_faults: whether the driver is our Go program, which disturbs its own requests and commits.
     """
 
@@ -32,7 +32,7 @@ class LibraryFacts(msgspec.Struct, frozen=True):
 
     @property
     def allows_garbage_collection(self) -> bool:
-        """Whether a relay stops the late requests of ended transactions, which it recognises by their start_ts."""
+        """Whether a tap stops the late requests of ended transactions, which it recognises by their start_ts."""
         return self.has_relay and "no-start-ts" not in self.can
 
     @property

@@ -14,9 +14,9 @@ WRONG_RESULT: Final = "wrong-result"
 WRONG_WRITE: Final = "wrong-write"
 PROTOCOL_BREACH: Final = "protocol-breach"
 
-# Gaps in what the relay knows. They are no anomalies.
+# Gaps in what the tap knows. They are no anomalies.
 UNWATCHED: Final = "unwatched"
-RELAY_FAILURE: Final = "relay-failure"
+TAP_FAILURE: Final = "relay-failure"  # as stored histories name it
 
 Harm = Literal[
     "none",  # nothing wrong has reached the stores or the history
@@ -27,7 +27,7 @@ Harm = Literal[
 
 
 class Mistake(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A mistake of a library or its driver, or a gap in which the relay could not have seen one.
+    """A mistake of a library or its driver, or a gap in which the tap could not have seen one.
 
     Attributes:
         name: one of the names above.

@@ -13,7 +13,7 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.evidence import merge, run_checks
 from quorumquake.checkers.known import first_of_each
 from quorumquake.checkers.library.blame import Causes, blames_cluster, shift_blame
-from quorumquake.checkers.library.mistakes import LibraryMistakes, judge_relay, mistakes_in
+from quorumquake.checkers.library.mistakes import LibraryMistakes, judge_tap, mistakes_in
 from quorumquake.checkers.models import together
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -52,7 +52,7 @@ class LibraryBlame(Feature):
         self._noted = mistakes_in(case.history)
         self._causes: Causes | None = None
         self._own = run_checks([LibraryMistakes(library.title, self._noted)], case.history, case.context)
-        self._own.append(judge_relay(self._noted, has_relay=library.has_relay))
+        self._own.append(judge_tap(self._noted, has_tap=library.has_relay))
         if any(mistake.harm != "none" for _, mistake in self._noted):
             case.context.known |= frozenset(ANOMALIES)  # the first anomalies of a name may all be the client's
         return checkers

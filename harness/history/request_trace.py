@@ -68,7 +68,7 @@ class RequestTrace:
     def of_operation(self, invocation: Op, completion: Op | None) -> list[TracedRequest]:
         """Return the requests that an operation caused, also late ones and those in the background.
 
-        The relay knows no processes, so its requests are matched by the timestamps that the completion has. If two
+        The tap knows no processes, so its requests are matched by the timestamps that the completion has. If two
         operations read at one timestamp and at the same time, both get these reads.
         """
         since, until = invocation.time, math.inf if completion is None else completion.time

@@ -1,4 +1,4 @@
-"""One request to a store, as the request trace records it. ``program/trace_fields.go`` of client-go writes it."""
+"""One request to a store, as the request trace records it. ``program/trace/fields.go`` of client-go writes it."""
 
 from __future__ import annotations
 
@@ -64,9 +64,9 @@ class TracedRequest(msgspec.Struct, omit_defaults=True, gc=False):
     Attributes:
         type: client-go's name: ``Get``, ``Prewrite``, ``CheckTxnStatus``, ``ResolveLock``, ``RawPut`` ...
         sent: when it left, after any delay of ours, in nanoseconds of the history. The set-up has negative times.
-        process: the logical process whose client sent it; ``NO_PROCESS`` for the harness's own and relayed requests.
+        process: the logical process whose client sent it; ``NO_PROCESS`` for the harness's own and tapped requests.
         began: a time within the operation that caused it, also if it was sent later; None if that is unknown.
-        relayed: whether another library sent it through the relay.
+        relayed: whether another library sent it through the tap.
         job: the harness's own work that sent it, such as ``sweep-locks`` or ``collect-garbage``.
         start_ts: the sender's start_ts, or the timestamp of its snapshot. A read reads at it.
         owner_ts: the start_ts of the transaction whose locks it checks or resolves.

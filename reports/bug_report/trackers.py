@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final, Literal, NamedTuple
 
 from quorumquake.checkers.client_library import CLIENT_ANOMALY, CLIENT_CHECKERS
-from quorumquake.checkers.library.mistakes import RELAY
+from quorumquake.checkers.library.mistakes import TAP
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
@@ -79,7 +79,7 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
     if verdict.checker in CLIENT_CHECKERS and (verdict.checker != CLIENT_ANOMALY or library == "tikv-client"):
         return Tracker(printable(library, 60), _LIBRARIES.get(library, ""), LIBRARY_HEADINGS)
     tracker = PD if results.workload == "tso" else TIKV
-    has_gaps = any(each.checker == RELAY and each.assumed for each in results.verdicts)
+    has_gaps = any(each.checker == TAP and each.assumed for each in results.verdicts)
     is_undecided = has_gaps or verdict.checker == CLIENT_ANOMALY or library == "tikv-client"
     return tracker._replace(doubt="the client library") if is_undecided else tracker
 

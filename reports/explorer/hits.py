@@ -63,7 +63,7 @@ class HitFinder:
         self._names = names
         self._afterwards = afterwards_in(faults)
         self._of_process: defaultdict[int | str, list[_Hit]] = defaultdict(list)
-        self._of_timestamp: defaultdict[int, list[_Hit]] = defaultdict(list)  # the relay knows no processes
+        self._of_timestamp: defaultdict[int, list[_Hit]] = defaultdict(list)  # the tap knows no processes
         self.notes: list[str] = []
         if trace:
             self._add_request_faults(trace, span)

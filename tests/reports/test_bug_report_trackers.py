@@ -29,7 +29,7 @@ def stored(tmp_path_factory):
     return folder, json.loads(folder.spec.read_text()) | {"description": CLUSTER, "change_feed": False}
 
 
-GAP = {"checker": "relay", "valid": True, "assumed": ["the relay has missed requests"]}
+GAP = {"checker": "relay", "valid": True, "assumed": ["the tap has missed requests"]}
 STORES = {"description": CLUSTER | {"stores": {"kv1": "8.5.3"}}, "change_feed": True}
 
 

@@ -20,7 +20,7 @@ from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.clients.client_rust import build as rust_build
 from quorumquake.cluster.tikv.clients.driver.process import ask_hello
-from quorumquake.cluster.tikv.clients.wire.store import WatchedGoStores, WatchedStores
+from quorumquake.cluster.tikv.clients.tap.store import WatchedGoStores, WatchedStores
 from quorumquake.cluster.tikv.pd_api import parse_pd_url
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.library_facts import Library, LibraryFacts
@@ -152,8 +152,8 @@ def divided_openers(
     tracing = f"-trace={trace}"
     trace_options = [tracing] if driver.facts.has_own_faults else [tracing, "-trace-wire"]
     pinned = GoStores(addresses, txn_timeout_s, routes, access, trace_options=trace_options)
-    with_relay = pinned if driver.facts.has_relay else None
-    settings = (addresses, txn_timeout_s, access, with_relay)
+    with_tap = pinned if driver.facts.has_relay else None
+    settings = (addresses, txn_timeout_s, access, with_tap)
     if not driver.facts.has_own_faults:
         return Openers(WatchedStores(driver.command, *settings).open, pinned.open, pinned.open)
     watched = WatchedGoStores([*driver.command, tracing], *settings)
@@ -193,7 +193,7 @@ def abilities(library: Library) -> dict[str, Capability]:
     """Return whether clients can read from followers, collect garbage and use RawKV."""
     found: dict[str, Capability] = dict.fromkeys((READ_REPLICAS, COLLECT_GARBAGE, RAW_KEYS), Capability(available=True))
     if isinstance(library, LibraryFacts) and not library.allows_garbage_collection:
-        reason = f"the run collects no garbage, because no relay can stop the late requests of {library.title}"
+        reason = f"the run collects no garbage, because no tap can stop the late requests of {library.title}"
         found[COLLECT_GARBAGE] = Capability(False, reason)
     if library != DEFAULT:  # the feature ``DriverLimits`` refuses what else a driver lacks
         return found

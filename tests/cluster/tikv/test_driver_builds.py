@@ -102,8 +102,9 @@ def tiny_go(folder: Path, monkeypatch):
     monkeypatch.setenv("GOCACHE", subprocess.check_output([go_build.find_go(), "env", "GOCACHE"], text=True).strip())
     driver = {
         "go.mod": f"module driver\ngo 1.22\nrequire {GO_MODULE} v2.0.0\n",
-        "origin.go": f'package main\nimport kv "{GO_MODULE}"\nfunc init() {{ kv.SetDefaultRequestOrigin() }}',
-        "main.go": f'package main\nimport kv "{GO_MODULE}"\nfunc main() {{ print(kv.ANSWER) }}',
+        "access/access.go": "package access",
+        "access/origin.go": f'package access\nimport kv "{GO_MODULE}"\nfunc init() {{ kv.SetDefaultRequestOrigin() }}',
+        "main.go": f'package main\nimport (kv "{GO_MODULE}"; _ "driver/access")\nfunc main() {{ print(kv.ANSWER) }}',
     }
     monkeypatch.setattr(go_build, "CLIENT", go_build.CLIENT._replace(sources=write_files(folder / "driver", driver)))
     library = {

@@ -143,7 +143,7 @@ def test_a_corrupt_write_explains_only_later_anomalies(is_early, valid):
 
 
 @pytest.mark.parametrize("has_relay", [False, True])
-def test_the_origin_is_undecided_if_no_relay_saw_the_requests(has_relay):
+def test_the_origin_is_undecided_if_no_tap_saw_the_requests(has_relay):
     spec, history = record("bank", saboteurs.DropsWrites(), [Mistake("unwatched", "result", "")] * has_relay)
     results = judged(spec, history, msgspec.structs.replace(LIBRARY, has_relay=has_relay))
     assert headline(results).endswith("origin undecided")
@@ -173,7 +173,7 @@ def test_mistakes_can_be_ignored_or_known(clumsy):
     assert judged(*clumsy, client_anomalies="fail", known=known[:1]).valid is False
 
 
-def test_a_failure_of_the_relay_blames_nobody():
+def test_a_failure_of_the_tap_blames_nobody():
     run = record("bank", saboteurs.Saboteur(), [Mistake("relay-failure", "ended", "killed")])
     results = judged(*run, client_anomalies="fail")
     assert (results.valid, results.counts()) == ("unknown", {})

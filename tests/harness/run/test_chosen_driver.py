@@ -88,7 +88,7 @@ def test_a_deep_run_leaves_out_what_the_driver_lacks_and_names_it():
         ({"workload": "set"}, "the workload set .* lacks `scan`"),
         ({"workload": "levels"}, "lacks `follower`"),
         ({"workload": "raw", "raw_cluster": True}, "lacks `raw-get`"),
-        ({"workload": "time-travel"}, "cannot run here"),  # it would collect garbage without a relay
+        ({"workload": "time-travel"}, "cannot run here"),  # it would collect garbage without a tap
         ({"workload_options": {"scans": "reverse"}}, "lacks `scan-reverse`"),
         ({"keyspace": "shop"}, "needs `keyspace`"),
         ({"client": "client-go"}, "omit --client"),
@@ -107,12 +107,12 @@ def test_what_cannot_work_is_refused(options, words):
 
 
 @pytest.mark.parametrize("nemesis", ["requests", "connection-cut"])
-def test_faults_of_the_relay_are_refused_without_it(nemesis):
-    with pytest.raises(EnvironmentFailure, match="needs the relay"):
+def test_faults_of_the_tap_are_refused_without_it(nemesis):
+    with pytest.raises(EnvironmentFailure, match="needs the tap"):
         planned(nemesis=nemesis)
 
 
-def test_no_garbage_is_collected_if_the_relay_cannot_recognise_transactions():
+def test_no_garbage_is_collected_if_the_tap_cannot_recognise_transactions():
     plans = [planned(cluster="docker", deep=True, driver=driver) for driver in ("mine", "mine no-start-ts")]
     assert [features_of(plan.spec).settings.collects_garbage for plan in plans] == [True, False]
     with pytest.raises(UsageError, match="collects no garbage"):

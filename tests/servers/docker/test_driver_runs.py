@@ -1,4 +1,4 @@
-"""A run with client-rust, through the relay."""
+"""A run with client-rust, through the tap."""
 
 from quorumquake.cluster.tikv.clients.client_rust.build import build_program
 from quorumquake.harness.check.stored_run import read_spec
@@ -12,7 +12,7 @@ from tests.support.needs import need_rust
 pytestmark = RUST
 
 
-def test_the_driver_carries_out_the_workload_under_faults_of_the_relay(shell):
+def test_the_driver_carries_out_the_workload_under_faults_of_the_tap(shell):
     need_rust()
     build_program()
     words = "run register --cluster docker --kv 1 --client client-rust --client-anomalies ignore --nemesis requests"

@@ -1,4 +1,4 @@
-"""client-go's side of the change feed, with the real PD. The stand-in has no feed; ``feed_test.go`` fakes one."""
+"""client-go's side of the change feed, with the real PD. The stand-in has no feed; Go's ``tikvtest`` fakes one."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ import pytest
 from quorumquake.cluster.api.requests import SENDING_PROCESS
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
-from quorumquake.cluster.tikv.clients.wire.store import WatchedStores
+from quorumquake.cluster.tikv.clients.tap.store import WatchedStores
 from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.faults import faults_of
@@ -178,13 +178,13 @@ def test_the_trace_of_a_transaction_is_bounded_and_says_so(traced):
     assert "too many" in trace.gaps()[0]
 
 
-def test_the_relay_traces_the_requests_of_a_driver(traced, standin):
+def test_the_tap_traces_the_requests_of_a_driver(traced, standin):
     async def work(stores):
         watched = WatchedStores([str(build_program())], [standin.pd_address], go=stores)
-        await write_keys(watched.open(), b"qq/relayed/a")
+        await write_keys(watched.open(), b"qq/tapped/a")
         await watched.close()
 
-    served = [each for each in traced(work).between(0, 2**63, [b"qq/relayed/a"]) if not each.answer.error]
+    served = [each for each in traced(work).between(0, 2**63, [b"qq/tapped/a"]) if not each.answer.error]
     assert [(each.type, each.relayed) for each in served] == [("Prewrite", True), ("Commit", True)]
     assert served[1].commit_ts > served[1].start_ts == served[0].start_ts
 

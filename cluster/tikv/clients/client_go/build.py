@@ -77,7 +77,7 @@ def _copy_program(folder: Path, checkout: Checkout) -> None:
     shutil.rmtree(folder, ignore_errors=True)
     shutil.copytree(CLIENT.sources, folder, copy_function=shutil.copyfile)
     if not any(b"func SetDefaultRequestOrigin(" in file.read_bytes() for file in checkout.folder.glob("tikvrpc/*.go")):
-        (folder / "origin.go").unlink()
+        (folder / "access" / "origin.go").unlink()
     if (checksums := checkout.folder / "go.sum").exists():
         with (folder / "go.sum").open("ab") as file:
             file.write(checksums.read_bytes())

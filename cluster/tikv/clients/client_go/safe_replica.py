@@ -1,4 +1,4 @@
-"""Reads from one replica at its own safe timestamp. ``program/safe_ts.go`` is the other side."""
+"""Reads from one replica at its own safe timestamp. ``program/reads/safe_ts.go`` is the other side."""
 
 from __future__ import annotations
 

@@ -1,26 +1,35 @@
-// Program client-go runs transactions on TiKV for a client process of quorumquake, through the official Go client.
+// Program client-go does all the work of quorumquake that needs Go. Its options choose one of four modes:
 //
-// It is a driver: it reads requests from its standard input, and writes the replies to its standard output
-// (protocol.go). It runs many requests at a time, and exits as soon as its input ends.
+//   - Without one of the others, it is the driver of the official Go client (package driver). It also has the tap.
+//   - With -fuzz, it carries out the programs of `quorumquake fuzz` (package fuzz).
+//   - With -records, it prints the MVCC records of some keys (package records).
+//   - With the only argument -relay, it is the relay of Raft messages (package relay).
 //
-// With the only argument -relay, it is the relay of Raft messages instead (package relay).
+// The packages share no global: this one makes what they have in common, and passes it to them.
 package main
 
 import (
 	"bufio"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"os"
 	"runtime/debug"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/pingcap/log"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"quorumquake.invalid/client-go/access"
+	"quorumquake.invalid/client-go/driver"
+	"quorumquake.invalid/client-go/faults"
+	"quorumquake.invalid/client-go/fuzz"
+	"quorumquake.invalid/client-go/protocol"
+	"quorumquake.invalid/client-go/records"
 	"quorumquake.invalid/client-go/relay"
+	"quorumquake.invalid/client-go/tap"
+	"quorumquake.invalid/client-go/trace"
 )
 
 func main() {
@@ -33,27 +42,43 @@ func main() {
 		return
 	}
 	logErrors()
-	arguments := useAccess(os.Args[1:])
-	if fuzzPrefix != "" {
-		if err := interpret(strings.Split(arguments[0], ",")); err != nil {
-			fmt.Fprintln(os.Stderr, "client-go:", err)
-		}
-		os.Exit(0)
-	}
-	if readsRecords {
-		if err := printRecords(strings.Split(arguments[0], ",")); err != nil {
-			fmt.Fprintln(os.Stderr, oneLine(err))
+	o := parseOptions(os.Args[1:])
+	o.applyAccess()
+	out := os.Stdout
+	os.Stdout = os.Stderr // what a library prints must not get into the answers
+	var err error
+	switch {
+	case o.fuzzPrefix != "":
+		err = fuzz.Interpret(os.Stdin, out, o.pd(), o.settings, o.fuzzPrefix, o.ownCluster)
+	case o.readsRecords:
+		if err := records.Answer(os.Stdin, out, o.pd(), o.settings); err != nil {
+			fmt.Fprintln(os.Stderr, protocol.OneLine(err))
 			os.Exit(1)
 		}
-		return
+	default:
+		err = drive(o, out)
 	}
-	useRoutes(arguments)
-	server := &server{replies: &replies{out: os.Stdout}, clients: map[uint64]*client{}, txns: map[uint64]*txn{}}
-	os.Stdout = os.Stderr // what a library prints must not get between the frames
-	if err := server.serve(bufio.NewReaderSize(polledInput(), 1<<16)); err != nil {
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "client-go:", err)
 	}
 	os.Exit(0) // at once: what is open dies with its client
+}
+
+// drive runs the driver. It shares the faults of requests with the tap, and the trace if the options say so.
+func drive(o options, out io.Writer) error {
+	if len(o.arguments) > 0 {
+		access.UseRoutes(o.arguments)
+	}
+	parts := driver.Parts{Access: o.settings, Zone: o.zone, Faults: faults.NewSwitchboard()}
+	if o.tracePath != "" {
+		parts.Trace = trace.Open(o.tracePath)
+	}
+	var ofTap *trace.Buffer
+	if o.tracesTap {
+		ofTap = parts.Trace
+	}
+	parts.Tap = tap.New(parts.Faults, ofTap)
+	return driver.Serve(bufio.NewReaderSize(polledInput(), 1<<16), out, parts)
 }
 
 // polledInput returns the standard input. Go's poller waits for a pipe, which saves a switch of threads at each frame.
@@ -77,27 +102,5 @@ func logErrors() {
 			return zapcore.NewSamplerWithOptions(core, time.Minute, 3, 0)
 		}
 		log.ReplaceGlobals(logger.WithOptions(zap.WrapCore(rarely)), properties)
-	}
-}
-
-// serve reads frames until the input ends. A frame is a length of four bytes and that many bytes of requests. It
-// returns an error if they are not requests.
-func (s *server) serve(in io.Reader) error {
-	var length [4]byte
-	for {
-		if _, err := io.ReadFull(in, length[:]); err != nil {
-			return nil
-		}
-		frame := make([]byte, binary.BigEndian.Uint32(length[:])) // requests refer to it, so each has its own
-		if _, err := io.ReadFull(in, frame); err != nil {
-			return nil
-		}
-		requests, err := decode(frame)
-		if err != nil {
-			return err
-		}
-		for _, request := range requests {
-			s.start(request)
-		}
 	}
 }

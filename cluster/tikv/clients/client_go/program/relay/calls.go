@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"quorumquake.invalid/client-go/forward"
 )
 
 const (
@@ -22,14 +24,12 @@ const (
 	releasedCallLimit = 30 * time.Second // for the receiver to answer a call that was held
 )
 
-var (
-	anyStream = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
-	errLost   = status.Error(codes.Unavailable, "quorumquake has lost this call")
-)
+var errLost = status.Error(codes.Unavailable, "quorumquake has lost this call")
 
 // A call is one gRPC call from a store to another store.
 type call struct {
-	*Call
+	*forward.Call
+	ctx   context.Context // ends when the sender has gone
 	route *route
 	rules *rules
 }
@@ -38,7 +38,7 @@ type call struct {
 func (r *relay) handle(_ any, in grpc.ServerStream) error {
 	caller, _ := peer.FromContext(in.Context())
 	route := r.routeOf(caller.Addr.(link))
-	c := call{newCall(in, route.conn), route, &r.rules}
+	c := call{forward.NewCall(in, route.conn), in.Context(), route, &r.rules}
 	switch c.Method {
 	case raftMethod, batchMethod:
 		return c.forwardMessages()
@@ -56,15 +56,15 @@ func (c *call) forwardMessages() error {
 	for {
 		first, err := c.nextPassing()
 		if err == io.EOF {
-			return c.Forward(c.in.Context(), oneByOne(nil), c.Answer)
+			return c.Forward(c.ctx, oneByOne(nil), c.Answer)
 		} else if err != nil {
 			return err
 		}
-		if !isReachable(c.in.Context(), c.conn) {
+		if !isReachable(c.ctx, c.route.conn) {
 			continue
 		}
 		unsent := oneByOne([][]byte{first})
-		return c.Forward(c.in.Context(), func() ([]byte, error) {
+		return c.Forward(c.ctx, func() ([]byte, error) {
 			if frame, err := unsent(); err == nil {
 				return frame, nil
 			}
@@ -106,14 +106,14 @@ func (c *call) passes(raft, frame []byte) bool {
 	m, isKnown := readRaft(raft)
 	m.link = c.route.link
 	m.size = len(frame)
-	late := lateFrame{c.Method, c.headers, bytes.Clone(frame)} // a copy, which does not keep its whole batch in memory
+	late := lateFrame{c.Method, c.Headers, bytes.Clone(frame)} // a copy, which does not keep its whole batch in memory
 	return !isKnown || c.rules.decide(m, func() { c.route.sendLate(late) }) == passed
 }
 
 // forwardWhole treats a whole call as one message, which `read` recognises by the first frame.
 func (c *call) forwardWhole(read func([]byte) (message, bool)) error {
 	if c.rules.areEmpty() {
-		return c.Forward(c.in.Context(), c.Next, c.Answer)
+		return c.Forward(c.ctx, c.Next, c.Answer)
 	}
 	var frames [][]byte
 	size := 0
@@ -128,7 +128,7 @@ func (c *call) forwardWhole(read func([]byte) (message, bool)) error {
 		size += len(frame)
 	}
 	if len(frames) == 0 {
-		return c.Forward(c.in.Context(), oneByOne(frames), c.Answer)
+		return c.Forward(c.ctx, oneByOne(frames), c.Answer)
 	}
 	m, isKnown := read(frames[0])
 	m.link = c.route.link
@@ -145,7 +145,7 @@ func (c *call) forwardWhole(read func([]byte) (message, bool)) error {
 			return c.Forward(ctx, oneByOne(frames), c.Answer)
 		}
 	}
-	return c.Forward(c.in.Context(), oneByOne(frames), c.Answer)
+	return c.Forward(c.ctx, oneByOne(frames), c.Answer)
 }
 
 func oneByOne(frames [][]byte) func() ([]byte, error) {

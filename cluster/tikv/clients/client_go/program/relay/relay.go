@@ -3,22 +3,17 @@
 // Each store takes the relay for its HTTP proxy, so all its gRPC calls to other stores arrive here. The harness
 // (cluster/tikv/raft_relay.py) makes every socket inside the network of the sending store. So partitions and other
 // faults of the network act as they do without the relay.
-//
-// Fronts (fronts.go) put the same forwarding between a client and the servers.
 package relay
 
 import (
 	"bufio"
 	"context"
 	"io"
-	"math"
 	"net"
 	"net/http"
 	"sync"
-	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/keepalive"
+	"quorumquake.invalid/client-go/forward"
 )
 
 // A dialer connects the sender of a link to its receiver.
@@ -36,16 +31,8 @@ type relay struct {
 
 func newRelay(dial dialer) *relay {
 	r := &relay{dial: dial, tunnels: make(tunnels), stores: map[string]string{}, routes: map[link]*route{}}
-	go newServer(r.handle).Serve(r.tunnels)
+	go forward.NewServer(r.handle).Serve(r.tunnels)
 	return r
-}
-
-// newServer returns a gRPC server that gives the calls of all methods to `handle`, with their frames as they are.
-func newServer(handle grpc.StreamHandler) *grpc.Server {
-	return grpc.NewServer(grpc.UnknownServiceHandler(handle),
-		grpc.ForceServerCodec(bytesCodec{}), grpc.MaxRecvMsgSize(math.MaxInt32),
-		grpc.InitialWindowSize(windowSize), grpc.InitialConnWindowSize(windowSize),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Millisecond, PermitWithoutStream: true}))
 }
 
 // addStore serves a store that has `proxy` as its proxy, and that other stores call at `address`.

@@ -21,6 +21,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"quorumquake.invalid/client-go/forward"
 )
 
 var everyLink = [][2]string{{"*", "*"}}
@@ -74,13 +76,12 @@ func newStage(t *testing.T) *stage {
 	listen := func() net.Listener { return must(net.Listen("tcp", "127.0.0.1:0")) }
 	s := &stage{arrived: make(chan []byte, 100)}
 	receiver := listen()
-	server := grpc.NewServer(grpc.ForceServerCodec(bytesCodec{}),
-		grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
-			for frame := []byte{}; in.RecvMsg(&frame) == nil; {
-				s.arrived <- frame
-			}
-			return in.SendMsg([]byte("done"))
-		}))
+	server := forward.NewServer(func(_ any, in grpc.ServerStream) error {
+		for frame := []byte{}; in.RecvMsg(&frame) == nil; {
+			s.arrived <- frame
+		}
+		return in.SendMsg([]byte("done"))
+	})
 	go server.Serve(receiver)
 	t.Cleanup(server.Stop)
 	s.relay = newRelay(func(context.Context, link) (net.Conn, error) {
@@ -113,7 +114,7 @@ func (s *stage) connect(target string) (net.Conn, int) {
 }
 
 func (s *stage) call(method string, frames ...[]byte) error {
-	out := must(s.sender.NewStream(context.Background(), anyStream, method))
+	out := must(s.sender.NewStream(context.Background(), forward.AnyStream(), method))
 	for _, each := range frames {
 		out.SendMsg(each)
 	}
@@ -148,7 +149,7 @@ func TestOneRegionIsLostAndTheRestArrivesUnaltered(t *testing.T) {
 func TestAStreamStaysOpenUntilItsReceiverIsBack(t *testing.T) {
 	s := newStage(t)
 	s.refused.Store(2)
-	out := must(s.sender.NewStream(context.Background(), anyStream, raftMethod))
+	out := must(s.sender.NewStream(context.Background(), forward.AnyStream(), raftMethod))
 	for len(s.arrived) == 0 {
 		equal(t, out.SendMsg(heartbeat(5, 1)), nil)
 		time.Sleep(50 * time.Millisecond)

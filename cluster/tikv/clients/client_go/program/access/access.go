@@ -1,0 +1,72 @@
+// Package access reaches the servers of a cluster: with its certificates, keyspace, names and proxies.
+package access
+
+import (
+	"math"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/tikv/client-go/v2/config"
+	"github.com/tikv/client-go/v2/rawkv"
+	"github.com/tikv/client-go/v2/tikv"
+	"github.com/tikv/client-go/v2/txnkv"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+)
+
+// Settings says how to connect (cluster/tikv/access.py). A driver gets it with `hello`, and the other modes as options.
+type Settings struct {
+	CACert, Cert, Key string
+	Keyspace          string // empty in a cluster with API version 1
+	Raw               bool   // forbids transactions: with API version 1 they must not share a cluster with raw keys
+}
+
+// UseCertificates applies the certificates to all later connections. client-go has only a global setting for them.
+func (a Settings) UseCertificates() {
+	security := config.Security{ClusterSSLCA: a.CACert, ClusterSSLCert: a.Cert, ClusterSSLKey: a.Key}
+	config.UpdateGlobal(func(all *config.Config) { all.Security = security })
+}
+
+// TxnOptions returns the options by which a transactional client chooses the keyspace.
+func (a Settings) TxnOptions() []txnkv.ClientOpt {
+	if a.Keyspace == "" {
+		return nil
+	}
+	return []txnkv.ClientOpt{txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace(a.Keyspace)}
+}
+
+// RawOptions returns those of a client of RawKV.
+func (a Settings) RawOptions() []rawkv.ClientOpt {
+	if a.Keyspace == "" {
+		return nil
+	}
+	return []rawkv.ClientOpt{rawkv.WithAPIVersion(kvrpcpb.APIVersion_V2), rawkv.WithKeyspace(a.Keyspace)}
+}
+
+// CodecOf returns the codec that knows the keyspace of a connection.
+func CodecOf(kv *txnkv.Client) tikv.Codec {
+	return kv.GetPDClient().(*tikv.CodecPDClient).GetCodec()
+}
+
+const connectLimit = 5 * time.Second // a store that is paused or cut off never refuses a connection
+
+// DialStore reaches a store as client-go does: with its certificates and its pings, and by the scheme of the detours.
+func DialStore(address string) (*grpc.ClientConn, error) {
+	certificates, err := config.GetGlobalConfig().Security.ToTLSConfig()
+	if err != nil {
+		return nil, err
+	}
+	security := insecure.NewCredentials()
+	if certificates != nil {
+		security = credentials.NewTLS(certificates)
+	}
+	return grpc.NewClient("passthrough:///"+address,
+		grpc.WithTransportCredentials(security),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: connectLimit}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
+	)
+}

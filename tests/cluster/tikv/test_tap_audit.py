@@ -1,0 +1,73 @@
+"""The comparison of a library's results and writes with what has passed the tap."""
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from quorumquake.cluster.tikv.clients.tap.audit import Answers, find_wrong_writes
+from quorumquake.cluster.tikv.clients.tap.questions import ScannedRange, TapReport
+from tests.support.properties import examples
+
+KEYS = st.sampled_from([b"a", b"b", b"c", b"d", b"e", b"f"])
+DATA = st.dictionaries(KEYS, st.sampled_from([b"1", b"2"]))
+
+
+def answers_of(**report):
+    answers = Answers()
+    answers.add(TapReport(**report))
+    return answers
+
+
+@settings(max_examples=examples(200))
+@given(DATA, st.dictionaries(KEYS, st.sampled_from([b"own", None])), KEYS, st.integers(1, 7), st.booleans())
+def test_a_scan_passes_only_with_the_right_result(stored, own, border, limit, reverse):
+    low = sorted(pair for pair in stored.items() if pair[0] < border)
+    high = sorted(stored.items() - low)
+    answers = answers_of(scans=[ScannedRange(b"a", border, low), ScannedRange(border, b"", high)])
+    answers.own = own
+    everything = sorted((pair for pair in (stored | own).items() if pair[1]), reverse=reverse)
+    right = everything[:limit]
+    results = [right, everything, right[::-1], right * 2, sorted(stored.items(), reverse=reverse)[:limit]]
+    results += [(everything[:at] + everything[at + 1 :])[:limit] for at in range(len(everything))]
+    results += [[(key, b"other") for key, _ in right]]
+    for result in results:
+        assert bool(answers.check_scan(b"a", b"", limit, result, reverse=reverse)) == (result != right), result
+
+
+def test_a_scan_must_not_skip_a_region_or_a_locked_key():
+    answers = answers_of(scans=[ScannedRange(b"a", b"c"), ScannedRange(b"c\0", b"e")])
+    assert answers.check_scan(b"a", b"e", 9, [])
+    answers.add(TapReport(reads=[(b"c", None)]))
+    assert not answers.check_scan(b"a", b"e", 9, [])
+    assert answers.check_scan(b"a", b"f", 9, [])
+
+
+def test_wrong_answers_of_a_store_are_left_to_the_checkers():
+    twice = [(b"b", b"1"), (b"b", b"1")]
+    assert not answers_of(scans=[ScannedRange(b"a", b"c", twice)]).check_scan(b"a", b"c", 9, twice)
+    changing = [(b"k", b"1"), (b"k", None)]
+    assert not answers_of(reads=changing).check_values(changing)
+
+
+def test_a_lock_must_not_return_the_value_of_the_snapshot():
+    answers = answers_of(reads=[(b"k", b"old")], locked=[(b"k", b"new")])
+    assert answers.check_locked(b"k", b"old")
+    assert not answers.check_locked(b"k", b"new")
+
+
+@pytest.mark.parametrize(
+    ("writes", "is_committed", "kinds"),
+    [
+        ([(b"a", "insert", b"1"), (b"b", "delete", b""), (b"c", "lock", b"")], True, []),
+        ([(b"a", "insert", b"1")], False, []),
+        ([(b"a", "insert", b"1")], True, ["dropped-write", "dropped-check"]),
+        ([(b"a", "put", b"1")], False, ["dropped-check"]),
+        ([(b"a", "insert", b"2")], False, ["changed-write"]),
+        ([(b"c", "delete", b"")], False, ["changed-write"]),
+        ([(b"b", "lock", b"")], False, ["dropped-write"]),
+    ],
+)
+def test_prewrites_must_be_what_the_transaction_asked_for(writes, is_committed, kinds):
+    asked, guards = {b"a": b"1", b"b": None}, {b"a": "insert", b"c": "lock"}
+    wrong = find_wrong_writes(asked, guards, TapReport(writes=writes), is_committed=is_committed)
+    assert [each.kind for each in wrong] == kinds
