@@ -166,7 +166,7 @@ def run_text(
     of_story = results.anomalies()[story.anomaly] if story and leads(story, results) else None
     results = without_suspects(results) if of_story else results
     page.verdict(f"{headline(results)} {_exit_code(results)}", code_of(results.valid))
-    page.add(summary(results, seen))
+    page.add(summary(results, seen, names_faults=False))  # they have an entry below
     page.add(left_out_words(results.left_out or ()))
     page.add(missed_line(results))
     _add_story(page, story)

@@ -32,7 +32,8 @@ def test_a_valid_run_says_what_was_done(seen: Overview) -> None:
     text = run_text(made.results(), seen, report=Path("runs/x/report.html"), run=Path("runs/x"))
     first, second = text.splitlines()[:2]
     assert first == "Valid: no anomaly found (exit code 0)"
-    assert second.startswith(f"Every check passed. {seen.ok:,} of {seen.operations:,} operations succeeded, under")
+    assert second == f"Every check passed. {seen.ok:,} of {seen.operations:,} operations succeeded."
+    assert text.count("verified fault") == 1
     assert "report:     runs/x/report.html\n" in text
     assert text.endswith("replay:     quorumquake replay runs/x\n")
 
