@@ -37,6 +37,7 @@ from quorumquake.reports import fault_wording, model_table, wording
 from quorumquake.reports.explorer.embed import build_explorer
 from quorumquake.reports.explorer.payload import PARALLEL_ENTRIES
 from quorumquake.reports.leaders import leader_moves, leader_terms, read_leaders
+from quorumquake.reports.leading import with_leading_first
 from quorumquake.reports.long_run import (
     anomalies_of,
     epochs_figure,
@@ -60,7 +61,7 @@ from quorumquake.reports.sections import (
 )
 from quorumquake.reports.statistics import Overview, overview
 from quorumquake.reports.story.build import build_story
-from quorumquake.reports.story.summary import leads, without_suspects
+from quorumquake.reports.story.summary import beside_story, leads
 from quorumquake.reports.timeline import draw_timeline, window_around
 
 _TEMPLATES: Final = Path(__file__).parent / "templates"
@@ -144,12 +145,13 @@ def render_report(
     ``sections`` are what the features of the run add. ``folder`` has the evidence of the run.
     """
     spec = spec or {}
+    results = with_leading_first(results)
     threads = _threads(spec)
     seen = overview(history, threads)
     windows = LogWindows(logs)
     traces = Traces.of_run(spec)
     story = build_story(folder, results, history)
-    evidence = show_anomalies(history, results, windows, traces, story.anomaly if story else None)
+    evidence = show_anomalies(history, results, windows, traces)
     make_explorer = functools.partial(
         build_explorer,
         history,
@@ -194,6 +196,7 @@ def _render_long_run(
     folder: RunFolder, results: Results, history: LongHistory, spec: Mapping[str, Any], sections: Sequence[Section]
 ) -> str:
     """Return the report on a run with epochs. It has no operations: the reports on single epochs have them."""
+    results = with_leading_first(results)
     seen = overview(history, _threads(spec))
     outline = history.outline
     moves = leader_moves(leader_terms(read_leaders(folder.leaders)), seen.causes)
@@ -235,7 +238,7 @@ def _render(
         content = template.render({"seen": seen, **section.values})
         placed[section.place].append((section, Markup(content.rstrip())))  # noqa: S704 (escaped)
     story_leads = leads(values["story"], results)
-    results = without_suspects(results) if story_leads else results
+    results = beside_story(results, values["story"])
     return render_page(
         "report",
         wording.headline(results),

@@ -58,11 +58,9 @@ def show_incidents(history: History, results: Results, traces: Traces) -> list[t
     return [(each, list(views(history, each.ops[:_LINKED], traces).values())) for each in results.incidents]
 
 
-def show_anomalies(
-    history: History, results: Results, logs: LogWindows, traces: Traces, first: int | None
-) -> list[ShownAnomaly]:
-    """Return all anomalies for the report, with explanations and log lines; ``first`` is as in ``leading_first``."""
-    found = wording.leading_first(results, first)
+def show_anomalies(history: History, results: Results, logs: LogWindows, traces: Traces) -> list[ShownAnomaly]:
+    """Return all anomalies for the report, with explanations and log lines; the leading one first."""
+    found = wording.leading_first(results)
     return [_show_anomaly(history, each, logs, results, traces, number=number) for number, each in enumerate(found)]
 
 

@@ -40,11 +40,12 @@ from quorumquake.reports.epoch_words import epoch_lines
 from quorumquake.reports.fault_wording import in_force_words, outage_faults
 from quorumquake.reports.known import entries_of
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
+from quorumquake.reports.leading import leading, with_leading_first
 from quorumquake.reports.model_table import as_text, boundary, boundary_words, promised, read_levels, sql_levels
 from quorumquake.reports.reach import missed_line, reach_lines
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.story.model import Story
-from quorumquake.reports.story.summary import leads, story_entries, without_suspects
+from quorumquake.reports.story.summary import beside_story, leads, story_entries
 from quorumquake.reports.upgrade import anomaly_words, placed, upgrade_lines
 from quorumquake.reports.wording import (
     anomaly_counts,
@@ -163,14 +164,13 @@ def run_text(
 ) -> str:
     """Return the outcome of a run, with the paths of its report and of its folder if it has them."""
     page = Page()
-    of_story = results.anomalies()[story.anomaly] if story and leads(story, results) else None
-    results = without_suspects(results) if of_story else results
+    results = beside_story(results, story)
     page.verdict(f"{headline(results)} {_exit_code(results)}", code_of(results.valid))
     page.add(summary(results, seen, names_faults=False))  # they have an entry below
     page.add(left_out_words(results.left_out or ()))
     page.add(missed_line(results))
     _add_story(page, story)
-    _add_anomalies(page, results, "the report explains" if report else "", of_story)
+    _add_anomalies(page, results, "the report explains" if report else "", has_story=leads(story, results))
     page.blank()
     _add_known(page, results)
     if results.exceeds_assumptions:
@@ -212,6 +212,7 @@ def _add_run_folder(page: Page, run: Path, replay_options: Sequence[str]) -> Non
 def file_text(file: str, results: Results, outcomes: tuple[int, int, int] | None = None) -> str:
     """Return the outcome of the check of a history file. ``outcomes`` counts its ok, fail and info operations."""
     page = Page()
+    results = with_leading_first(results)
     page.verdict(f"{printable(file, 500)}: {_file_headline(results)} {_exit_code(results)}", code_of(results.valid))
     page.add(incident_summary(results) if incident_words(results) else "")
     _add_anomalies(page, results, "--format json explains")
@@ -262,25 +263,25 @@ def _add_story(page: Page, story: Story | None) -> None:
             page.entry(name, printable(text, _TEXT))
 
 
-def _add_anomalies(page: Page, results: Results, elsewhere: str, of_story: Anomaly | None = None) -> None:
+def _add_anomalies(page: Page, results: Results, elsewhere: str, *, has_story: bool = False) -> None:
     """Explain the leading anomaly and list the operations of the others, which are explained ``elsewhere``.
 
-    ``of_story`` is the anomaly of a story above. It then leads, and the story has named the faults that matter.
+    With ``has_story``, a story above has introduced that anomaly, and has named the faults that matter.
     """
     found = results.anomalies()
     if not found:
         return
     page.blank()
-    first = of_story or leading_anomaly(results)
-    if of_story:
+    first = leading_anomaly(results)
+    if has_story:
         page.add("The proof:")
     elif incident_words(results):
         title = "An anomaly of this incident" if results.incidents[0].proof else "The first anomaly"
         page.add(f"{title}: {lower_first(describe_anomaly(first.name)[0])}")
     _add_explanation(page, first)
-    page.add("" if of_story else in_force_words(first), indent=2)
+    page.add("" if has_story else in_force_words(first), indent=2)
     page.add(anomaly_words(first, results), indent=2)
-    _add_other_incidents(page, results.incidents[1:])
+    _add_other_incidents(page, results.incidents[1:] if leading(results).incident else results.incidents)
     if len(found) == 1:
         return
     page.blank()

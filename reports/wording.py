@@ -29,6 +29,7 @@ from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.server_exits import ServerExit, equal_failures
 from quorumquake.reports.blame import culprit_words, origin_words
 from quorumquake.reports.known import known_labels, recognition_words
+from quorumquake.reports.leading import leading
 from quorumquake.reports.statistics import Overview
 
 _NAME: Final = 60  # characters of a name from outside
@@ -121,27 +122,22 @@ def incident_words(results: Results) -> str:
 
     It is empty if there is no such problem, or if it has no count of the affected operations.
     """
-    first = next(iter(results.incidents), None)
+    first = leading(results).incident
     if first is None or first.count is None:
         return ""
     return printable(first.sentence.removesuffix(".").replace("At least", "at least", 1), _SENTENCE)
 
 
 def leading_anomaly(results: Results) -> Anomaly:
-    """Return the anomaly to report first. The results must have at least one.
-
-    This is the one that proves the first problem that clients saw, such as lost writes, or else simply the first.
-    """
-    anomalies = results.anomalies()
-    proof = results.incidents[0].proof if results.incidents else []
-    return anomalies[next((at for at in proof if 0 <= at < len(anomalies)), 0)]
+    """Return the anomaly to report first. The results must have at least one."""
+    return leading(results).anomaly or results.anomalies()[0]
 
 
-def leading_first(results: Results, first: int | None = None) -> list[Anomaly]:
-    """Return all anomalies, beginning with the one at the position ``first``, by default with the leading one."""
+def leading_first(results: Results) -> list[Anomaly]:
+    """Return all anomalies, beginning with the leading one."""
     found = results.anomalies()
     if found:
-        found.insert(0, found.pop(found.index(leading_anomaly(results)) if first is None else first))
+        found.insert(0, found.pop(found.index(leading_anomaly(results))))
     return found
 
 
@@ -150,9 +146,9 @@ def incident_summary(results: Results) -> str:
 
     The text omits the sentence that the report's headline already has.
     """
-    if not results.incidents:
+    first = leading(results).incident
+    if first is None:
         return ""
-    first = results.incidents[0]
     proved = first.details if incident_words(results) else [first.sentence, *first.details]
     return " ".join(filter(None, (*(printable(each, _SENTENCE) for each in proved), coincidence_words(first))))
 
@@ -179,8 +175,8 @@ def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> s
     client = upper_first(_client_note(results))
     if results.valid is False:
         found = results.anomalies()
-        broken = describe_anomaly(found[0].name)[1] if found else "A checker found a broken promise."
-        broken = incident_summary(results) if results.incidents else broken
+        broken = describe_anomaly(leading_anomaly(results).name)[1] if found else "A checker found a broken promise."
+        broken = incident_summary(results) if leading(results).incident else broken
         return f"{broken} {client}.".lstrip() if client else broken
     done = f"{seen.ok:,} of {count(seen.operations, 'operation')} succeeded"
     if names_faults:

@@ -22,14 +22,15 @@ from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.node_logs import NodeLogs
-from quorumquake.reports.story.clues import Clue, Record, conflict_clues, lock_clues
+from quorumquake.reports.story.clues import Clue, conflict_clues, lock_clues
 from quorumquake.reports.story.crash import add_crash
 from quorumquake.reports.story.events import Change, lines_naming, region_events, region_lines
 from quorumquake.reports.story.faults import request_faults, split_faults
-from quorumquake.reports.story.focus import Focus, earliest_anomaly, find_focus
+from quorumquake.reports.story.focus import Focus, find_focus
 from quorumquake.reports.story.model import Step, Story, StoryFault
 from quorumquake.reports.story.names import Names
 from quorumquake.reports.story.read_clues import read_clues
+from quorumquake.reports.story.record import Record
 from quorumquake.reports.story.requests import StoryRequests, ended, with_traced_timestamps
 from quorumquake.reports.story.steps import MOST_REQUESTS, request_steps
 from quorumquake.reports.story.versions import KeyVersions
@@ -52,7 +53,7 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
         return None
     if parse_cluster(results.cluster).simulated:
         folder = None  # it has no evidence besides the history
-    anomaly = earliest_anomaly(results) if folder else leading_anomaly(results)
+    anomaly = leading_anomaly(results)
     story = Story(results.anomalies().index(anomaly), *describe_anomaly(anomaly.name))
     try:
         _fill(story, anomaly, folder, results, history)
@@ -112,9 +113,17 @@ class _Evidence:
         nodes = node_names(spec.get("description"), common)
         for address, node in nodes.items():
             story.sentence = story.sentence.replace(f" {address} ", f" {node} ")
-        record = Record(requests, region_events(lines), Names(self._history, story.transactions, nodes))
         versions = [KeyVersions(capture, records, self._focus) for capture, records in saved]
         story.versions = [each.table() for each in versions]
+        record = Record(
+            requests,
+            region_events(lines),
+            Names(self._history, story.transactions, nodes),
+            faults_of(common),
+            locked={store: ts for each in versions for store, ts in each.locked().items()},
+            lacking=[store for each in versions for store in each.lacking()],
+        )
+        story.store = record.names.store(requests.read) if requests.read else ""
 
         clues = [*lock_clues(record), *read_clues(record), *conflict_clues(record)]
         clues += [clue for each in versions for clue in each.clues()]
@@ -129,7 +138,7 @@ class _Evidence:
 
         stores = {record.names.store(each) for each in (*requests.on_key(), *cited)}
         since = min([self._begin, *(step.time for step in steps)])  # a clue may cite an earlier change of leaders
-        faults = in_force(faults_of(common), max(since, self._begin - _BEFORE_NS), self._end)
+        faults = in_force(record.faults, max(since, self._begin - _BEFORE_NS), self._end)
         touching, story.coinciding = split_faults(faults, regions, stores)
         story.touching = [*(request_faults(record, cited) if requests.all else story.touching), *touching]
 

@@ -1,20 +1,21 @@
 """Compares the requests of a story with the rules of TiKV's transactions.
 
-Each function reports recorded facts. If they contradict a rule, it adds which safeguard seems to have failed.
+Each function reports recorded facts. If they contradict a rule, it adds which safeguard seems to have failed, unless
+another fact of the ``Record`` speaks against that.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.history.traced_request import READ_TYPES, TracedRequest
-from quorumquake.reports.story.events import Change, RegionEvent
-from quorumquake.reports.story.names import Names
-from quorumquake.reports.story.requests import StoryRequests, ended, succeeded
-from quorumquake.reports.story.steps import request_title
+from quorumquake.reports.story.events import RegionEvent
+from quorumquake.reports.story.record import Record
+from quorumquake.reports.story.requests import ended, succeeded
+
+_LATEST: Final = 2**63 - 1  # a read at this timestamp or above pushes no lock, although the answer says so
 
 
 class Clue(NamedTuple):
@@ -23,25 +24,6 @@ class Clue(NamedTuple):
     observed: str
     inferred: str = ""
     cites: Sequence[TracedRequest | RegionEvent | None] = ()
-
-
-@dataclass(frozen=True)
-class Record:
-    """What the clients and servers recorded of a story."""
-
-    requests: StoryRequests
-    events: Sequence[RegionEvent]
-    names: Names
-
-    def last(self, change: Change, until: int, *, node: str = "", region: int = 0) -> RegionEvent | None:
-        """Return the last such event up to a time; with ``node`` or ``region``, only one of theirs."""
-        found = [each for each in self.events if each.change is change and each.time <= until]
-        return next((each for each in found[::-1] if node in ("", each.node) and region in (0, each.region)), None)
-
-    def title(self, request: TracedRequest) -> str:
-        """Return ``T7's Prewrite of account 3``."""
-        direction = "reverse " if "reverse" in request.modes else ""
-        return f"{self.names.sender(request)}'s {direction}{request_title(request, self.requests.key)}"
 
 
 def lock_clues(record: Record) -> Iterator[Clue]:
@@ -63,9 +45,11 @@ def lock_clues(record: Record) -> Iterator[Clue]:
 def _prewrites_after(record: Record, rollback: TracedRequest) -> Iterator[Clue]:
     """Yield a clue for each prewrite that a store accepted after this rollback of its key."""
     found_no_lock = _action(rollback) == "LockNotExistRollback" or rollback.type == "CheckSecondaryLocks"
+    was_locked = any(ended(each) < rollback.sent for each, _ in _sightings(record, rollback))
     for prewrite in filter(succeeded, record.requests.of_type("Prewrite", rollback.locks_of)):
         # If the two overlap, the rollback may have removed the lock of this very prewrite, unless it found none.
-        is_later = rollback.sent < ended(prewrite) if found_no_lock else ended(rollback) < prewrite.sent
+        may_overlap = found_no_lock and not was_locked
+        is_later = rollback.sent < ended(prewrite) if may_overlap else ended(rollback) < prewrite.sent
         if is_later and _keys_of(rollback) <= set(prewrite.keys):
             yield Clue(
                 f"{_rollback_words(record, rollback)} Yet at {instant(ended(prewrite))}, "
@@ -78,11 +62,11 @@ def _prewrites_after(record: Record, rollback: TracedRequest) -> Iterator[Clue]:
 def _rolled_back_lock(record: Record, rollback: TracedRequest) -> Iterator[Clue]:
     """Yield a rollback, with what the stores had said of the lock before."""
     observed, inferred = _rollback_words(record, rollback), ""
-    sighting = next(_sightings(record, rollback), None)
-    if sighting is None:
+    sightings = list(_sightings(record, rollback))
+    if not sightings:
         yield Clue(observed, cites=(rollback,))
         return
-    witness, is_async = sighting
+    witness, is_async = min(sightings, key=lambda each: each[1])  # it may have fallen back to two phases
     kind = "async-commit lock" if is_async else "lock"
     observed += f" {record.names.store(witness)} confirmed its {kind} on that key at {instant(ended(witness))}."
     if _action(rollback) == "TTLExpireRollback" and is_async and "force-sync-commit" not in rollback.modes:
@@ -92,7 +76,7 @@ def _rolled_back_lock(record: Record, rollback: TracedRequest) -> Iterator[Clue]
         )
     yield Clue(observed, inferred, (rollback, witness))
     if _action(rollback) == "LockNotExistRollback" or rollback.type == "CheckSecondaryLocks":
-        yield from snapshot_clues(record, witness, rollback)
+        yield from snapshot_clues(record, witness, rollback, rollback.locks_of)
 
 
 def _sightings(record: Record, rollback: TracedRequest) -> Iterator[tuple[TracedRequest, bool]]:
@@ -138,7 +122,9 @@ def _pushed_commit(record: Record, start_ts: int) -> Iterator[Clue]:
     pushes = [each for each in requests.of_type("CheckTxnStatus", start_ts) if _action(each) == "MinCommitTSPushed"]
     reader_ts = requests.read.start_ts if requests.read else 0
     for push in sorted(pushes, key=lambda each: each.start_ts != reader_ts):
-        if commit and commit.commit_ts <= push.start_ts:
+        if commit is None or ended(commit) < push.sent or not (commit.more_keys or _keys_of(push) <= set(commit.keys)):
+            continue  # only a commit of the pushed lock can break the rule
+        if commit.commit_ts <= push.start_ts < _LATEST:
             yield Clue(
                 f"At {instant(ended(push))}, {names.sender(push)} pushed the min_commit_ts of {names.owner(start_ts)}'s"
                 f" lock above its own timestamp (MinCommitTSPushed). At {instant(ended(commit))}, "
@@ -167,16 +153,21 @@ def conflict_clues(record: Record) -> Iterator[Clue]:
         yield from snapshot_clues(record, first, second)
 
 
-def snapshot_clues(record: Record, prewrite: TracedRequest, blind: TracedRequest) -> Iterator[Clue]:
-    """Yield a clue if the store that showed no lock to the request ``blind`` got a snapshot after the prewrite."""
+def snapshot_clues(record: Record, prewrite: TracedRequest, blind: TracedRequest, owner_ts: int = 0) -> Iterator[Clue]:
+    """Yield a clue if the store that showed no lock to the request ``blind`` got a snapshot after the prewrite.
+
+    If ``blind`` is a rollback, ``owner_ts`` names its victim, and ``prewrite`` may be a request that only met the lock.
+    """
     store = record.names.store(blind)
-    snapshot = record.last(Change.SNAPSHOT, ended(blind), node=store)
+    snapshot = record.snapshot_before(blind, prewrite)
     if snapshot and snapshot.time >= prewrite.sent:
         commit = record.requests.commit
         was_locked = commit is None or (commit != prewrite and ended(commit) > snapshot.time)
+        key = next(iter(blind.keys), blind.primary) if owner_ts else record.requests.key
+        is_missing = was_locked and not record.held_after(snapshot.time, blind, owner_ts or prewrite.start_ts, key)
         yield Clue(
             f"{store} restored a Raft snapshot of region {snapshot.region} at {instant(snapshot.time)}, after "
             f"{record.title(prewrite)}.",
-            f"The lock seems to be missing on {store} since that snapshot." if was_locked else "",
+            f"The lock seems to be missing on {store} since that snapshot." if is_missing else "",
             (snapshot,),
         )

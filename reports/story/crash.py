@@ -41,7 +41,9 @@ def add_crash(story: Story, end: ServerExit, faults: Sequence[InjectedFault], lo
     if losses and end.failed_starts:
         when = instant(losses[-1].start_ns)
         story.observed = [f"{end.node} had lost power at {when}, which discards all writes that it had not synced."]
-        story.inferred = [f"{end.node} seems to depend on data that it had not synced to its disk."]
+        # A later start that succeeded, or a log that names another cause, speaks against lost data.
+        if end.failing and not end.failpoint and (end.names_damage or not end.has_outside_cause):
+            story.inferred = [f"{end.node} seems to depend on data that it had not synced to its disk."]
     if not regions:
         story.missing.append("The server's message names no region, so there are no events of one.")
 

@@ -1,8 +1,7 @@
-"""Chooses the anomaly of a story, and finds in the history its key and the few transactions that matter."""
+"""Finds in the history the key of a story's anomaly, and the few transactions that matter."""
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -10,11 +9,9 @@ from typing import Final
 
 import numpy as np
 
-from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.bank import is_bank, read_bank
 from quorumquake.checkers.incidents.sources import calls_at, read_versions
 from quorumquake.checkers.incidents.versions import Key, TracedTxn, TracedVersions, ancestors
-from quorumquake.checkers.library.blame import CLIENT_DAMAGE, blames_cluster
 from quorumquake.checkers.store.cold_keys import CHANGED, steps_of
 from quorumquake.harness.core.op import FAIL, OK
 from quorumquake.harness.core.text import printable, upper_first
@@ -23,12 +20,10 @@ from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.reports.operations import views
 from quorumquake.reports.story.model import StoryTxn
-from quorumquake.reports.wording import describe_anomaly, leading_anomaly
+from quorumquake.reports.wording import describe_anomaly
 
 _TRANSACTIONS: Final = 4  # of one story
 _CONTEXT: Final = 600  # entries before each of them, in which the writers of its versions are searched
-# These name a read and the write that it missed. Cycles and wrong totals often only follow from them.
-_DIRECT: Final = ("lost-update", "stale-read")
 _EXPLANATION: Final = 400  # characters; a longer one is left to the proof
 _COLD_KEY: Final = re.compile(r"cold key \d+")
 
@@ -52,22 +47,6 @@ class Focus:
     writer: StoryTxn | None = None
     source: StoryTxn | None = None
     written_after: int = 0
-
-
-def earliest_anomaly(results: Results) -> Anomaly:
-    """Return the direct anomaly that was complete first, because later ones may only be its effects.
-
-    If only the client library is to blame, return its first mistake.
-    """
-    mistakes = [
-        each for verdict in results.verdicts if verdict.checker in CLIENT_CHECKERS for each in verdict.anomalies
-    ]
-    if mistakes and not any(map(blames_cluster, results.verdicts)):
-        return min(mistakes, key=lambda each: each.name == CLIENT_DAMAGE)
-    anomalies = results.anomalies()
-    proofs = [anomalies[at] for incident in results.incidents for at in incident.proof if 0 <= at < len(anomalies)]
-    direct = [each for each in proofs if each.name in _DIRECT]
-    return min(direct, key=lambda each: (each.end_ns or math.inf, each.name), default=leading_anomaly(results))
 
 
 def find_focus(anomaly: Anomaly, results: Results, history: History) -> Focus:

@@ -109,7 +109,7 @@ class Crash(msgspec.Struct, frozen=True):
 
 
 class Story(msgspec.Struct):
-    """The earliest and most direct anomaly of a run, with the evidence. It never changes a verdict.
+    """The leading anomaly of a run, with the evidence. It never changes a verdict.
 
     Only ``logs`` and ``crash`` quote the servers' logs. No other field has the bounds of a region.
 
@@ -124,6 +124,7 @@ class Story(msgspec.Struct):
         coinciding: the faults that only happened at the same time.
         logs: the lines that name these timestamps, keys or regions.
         missing: a sentence for each kind of evidence that the run lacks, with the reason.
+        store: the store that answered the wrong read; empty if the trace does not say.
     """
 
     anomaly: int
@@ -139,6 +140,7 @@ class Story(msgspec.Struct):
     logs: list[StoryLine] = []
     crash: Crash | None = None
     missing: list[str] = []
+    store: str = ""
 
     @property
     def has_evidence(self) -> bool:

@@ -6,9 +6,17 @@ from collections.abc import Iterator
 
 from quorumquake.harness.core.text import duration, instant
 from quorumquake.harness.history.traced_request import TracedRequest
-from quorumquake.reports.story.clues import Clue, Record, rolls_back, snapshot_clues
+from quorumquake.reports.story.clues import Clue, snapshot_clues
 from quorumquake.reports.story.events import Change, RegionEvent
-from quorumquake.reports.story.requests import ended
+from quorumquake.reports.story.missed_write import (
+    commits_without_lock,
+    read_after_write,
+    rightly_missed,
+    was_rolled_back,
+    write_before,
+)
+from quorumquake.reports.story.record import Record
+from quorumquake.reports.story.requests import ended, succeeded
 
 
 def read_clues(record: Record) -> Iterator[Clue]:
@@ -16,25 +24,21 @@ def read_clues(record: Record) -> Iterator[Clue]:
     read, prewrite = record.requests.read, record.requests.prewrite
     if read is None:
         return
-    yield _kind_of_read(record, read)
-    if not {"stale-read", "replica-read"} & set(read.modes):
-        yield from _former_leader(record, read)
-    if prewrite is None:
-        return
-    if ended(prewrite) <= read.sent:
-        yield from snapshot_clues(record, prewrite, read)
-        yield _read_after_prewrite(record, read, prewrite)
-    else:
-        yield from _new_leader(record, read, prewrite)
-        yield _read_before_lock(record, read, prewrite)
-    for commit in record.requests.of_type("Commit", prewrite.start_ts):
-        if commit.answer and "LockNotFound" in commit.answer.error + commit.answer.detail:
-            when = instant(ended(commit))
-            yield Clue(
-                f"At {when}, {record.names.store(commit)} found no lock for {record.title(commit)}.", "", [commit]
-            )
-            yield from snapshot_clues(record, prewrite, commit)
-            return
+    # If the store had the write, no lag explains the read: neither a safe timestamp nor an old lease.
+    may_lag = prewrite is None or record.held_before(read, prewrite) is None
+    of_store = [_kind_of_read(record, read), *_former_leader(record, read)]
+    clues = [each if may_lag else each._replace(inferred="") for each in of_store]
+    if prewrite and (write := write_before(record, read, prewrite)):
+        clues += [*snapshot_clues(record, prewrite, read), read_after_write(record, read, prewrite, write)]
+    elif prewrite:
+        clues += [*_new_leader(record, read, prewrite), _read_before_lock(record, read, prewrite)]
+    if (excuses := rightly_missed(record, read)) or was_rolled_back(record, read):
+        clues = [each._replace(inferred="") for each in (clues[0], *excuses, *clues[1:])]
+    yield from clues
+    if prewrite and (commit := next(iter(commits_without_lock(record, prewrite)), None)):
+        when = instant(ended(commit))
+        yield Clue(f"At {when}, {record.names.store(commit)} found no lock for {record.title(commit)}.", "", [commit])
+        yield from snapshot_clues(record, prewrite, commit)
 
 
 def _kind_of_read(record: Record, read: TracedRequest) -> Clue:
@@ -51,7 +55,8 @@ def _kind_of_read(record: Record, read: TracedRequest) -> Clue:
     elif read.type == "PessimisticLock":
         kind = "a locking read"
     observed = f"{store} answered {record.title(read)} at {instant(ended(read))}, as {kind}."
-    if leader := record.last(Change.LEADS, ended(read), region=read.region):
+    leader = record.last(Change.LEADS, ended(read), region=read.region)
+    if leader and (leader.node == store or not _wrote_since(record, read, leader.time)):
         since = instant(leader.time) if leader.time >= 0 else "the set-up"
         observed += f" The newest leader of region {read.region} was {leader.node}, since {since}."
     if resigned := _stepped_down(record, read):
@@ -64,14 +69,18 @@ def _stepped_down(record: Record, read: TracedRequest) -> RegionEvent | None:
     store = record.names.store(read)
     resigned = record.last(Change.FOLLOWS, read.sent, node=store, region=read.region)
     elected = record.last(Change.LEADS, ended(read), node=store, region=read.region)
-    return resigned if resigned and (elected is None or elected.time < resigned.time) else None
+    if resigned is None or (elected and resigned.time <= elected.time) or _wrote_since(record, read, resigned.time):
+        return None
+    return resigned
 
 
 def _former_leader(record: Record, read: TracedRequest) -> Iterator[Clue]:
     store = record.names.store(read)
     heir = record.last(Change.LEADS, ended(read), region=read.region)
     own = record.last(Change.LEADS, read.sent, node=store, region=read.region)
-    if heir is None or heir.node == store or heir.time > read.sent:
+    if heir is None or heir.node == store or heir.time > read.sent or {"stale-read", "replica-read"} & set(read.modes):
+        return
+    if _wrote_since(record, read, heir.time):  # it led again, although the logs lack that election
         return
     observed = f"{store} had been replaced as leader {duration(read.sent - heir.time)} before the read was sent."
     inferred = f"{store} seems to have served the read from a leader's lease that"
@@ -85,22 +94,11 @@ def _former_leader(record: Record, read: TracedRequest) -> Iterator[Clue]:
         yield Clue(f"{observed} Its log has no transfer of leadership.", f"{inferred} should have expired.", (heir,))
 
 
-def _read_after_prewrite(record: Record, read: TracedRequest, prewrite: TracedRequest) -> Clue:
-    names, commit = record.names, record.requests.commit
-    write = commit if commit and ended(commit) <= read.sent else prewrite
-    gap = duration(read.sent - ended(write))
-    observed = f"{names.store(write)} had accepted {record.title(write)} {gap} before the read was sent."
-    if prewrite.start_ts in read.ignored_locks:
-        return Clue(f"{observed} The read asked to ignore the lock of {names.owner(prewrite.start_ts)}.")
-    if prewrite.start_ts > (read.for_update_ts or read.start_ts):  # then the read rightly ignores the write
-        return Clue(observed)
-    earlier = [each for each in record.requests.all if each.sent < ended(read)]
-    if any(rolls_back(each) and prewrite.start_ts == each.locks_of for each in earlier):
-        return Clue(observed)
-    inferred = f"{names.store(read)} seems to have lacked a write that the region had acknowledged."
-    if "replica-read" in read.modes and read.store != write.store:
-        inferred += " A follower must apply the log up to the leader's read index before it answers."
-    return Clue(f"{observed} The read returned neither that lock nor its value.", inferred)
+def _wrote_since(record: Record, read: TracedRequest, time: int) -> bool:
+    """Whether the store of a read accepted a write to its region between a time and the read, as only a leader can."""
+    writes = (each for each in record.requests.all if each.type in ("Prewrite", "Commit") and succeeded(each))
+    own = (each for each in writes if (each.store, each.region) == (read.store, read.region))
+    return any(time < each.sent and ended(each) <= read.sent for each in own)
 
 
 def _chosen_ts(prewrite: TracedRequest) -> int:
@@ -124,6 +122,8 @@ def _new_leader(record: Record, read: TracedRequest, prewrite: TracedRequest) ->
         "A new leader does not know the reads of the old one, so it must raise its max_ts from PD before it takes "
         f"async or one-phase commits. {store} seems to have used an older max_ts."
     )
+    if synced and synced.time <= prewrite.sent:
+        inferred = f"{store} seems to have got too low a max_ts from PD, or to have ignored it."
     yield Clue(observed, inferred if read.store != prewrite.store else "", (elected, synced))
 
 
@@ -138,12 +138,14 @@ def _read_before_lock(record: Record, read: TracedRequest, prewrite: TracedReque
         )
     else:
         observed = (
-            f"The read overlapped {record.title(prewrite)} on {store}, and met no lock of it: the read was sent "
+            f"The read overlapped {record.title(prewrite)} on {store}, and did not meet its lock: the read was sent "
             f"{_relative(read.sent, prewrite.sent)} it, and answered {_relative(ended(read), ended(prewrite))} it."
         )
         causes = ["passed the lock that a prewrite in progress holds in memory", "come first without raising max_ts"]
         likely, other = causes if prewrite.sent < read.sent else causes[::-1]
         inferred = f"By the order of sending, the read seems to have {likely}. It may also have {other}."
+        if read.store != prewrite.store:  # the lock in memory is only on the store of the prewrite
+            inferred = f"The max_ts of {store} seems not to have included this read, which another store answered."
     if read.type == "PessimisticLock" or not 0 < _chosen_ts(prewrite) <= read.start_ts:
         return Clue(observed)
     if "replica-read" in read.modes and read.store != prewrite.store:

@@ -45,6 +45,7 @@ class StoryRequests:
         read: the request that gave the reader its version of the key.
         prewrite: the first prewrite of the key by the writer that succeeded.
         commit: the first request that succeeded in committing that write.
+        writer_start_ts, writer_commit_ts: the writer's timestamps; 0 if they are not known.
     """
 
     def __init__(
@@ -65,6 +66,9 @@ class StoryRequests:
         writes = [each for each in writes if each.start_ts == writes[-1].start_ts]  # its last attempt
         self.prewrite = next((each for each in writes if each.type == "Prewrite" and succeeded(each)), None)
         self.commit = next(filter(self._commits_write, self.all), None)
+        writer = focus.writer
+        self.writer_start_ts = self.prewrite.start_ts if self.prewrite else (writer and writer.start_ts) or 0
+        self.writer_commit_ts = (self.commit.commit_ts if self.commit else 0) or (writer and writer.commit_ts) or 0
 
     def on_key(self) -> list[TracedRequest]:
         """Return the requests that name the key, and the read; all requests if the story has no key."""

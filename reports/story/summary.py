@@ -8,12 +8,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.text import upper_first
+from quorumquake.harness.core.verdict import Incident, Results
+from quorumquake.reports.leading import with_leading_first
 from quorumquake.reports.story.model import Story
 
 _OBSERVED: Final = 3
 _FAULTS: Final = 2
 _SUSPECT: Final = re.compile(r"; \S+ took part in [^;.]*")
+# Stored results have these facts only as the sentence that ``IncidentNarrator`` wrote.
+_ANSWERED: Final = re.compile(r"(?P<stores>.+) answered (?P<reads>.+) with (?P<values>.+?)( while it was cut off)?\.")
 
 
 def leads(story: Story | None, results: Results) -> bool:
@@ -21,15 +25,29 @@ def leads(story: Story | None, results: Results) -> bool:
     return story is not None and story.has_evidence and results.valid is False
 
 
-def without_suspects(results: Results) -> Results:
-    """Return the results without the faults and stores that incidents only suspect, because a story is more exact."""
-    incidents = []
-    for incident in results.incidents:
-        sentence, suspects = _SUSPECT.subn("", incident.sentence)
-        incidents.append(
-            replace(incident, sentence=sentence, details=[] if suspects else incident.details, coincides=[])
-        )
-    return replace(results, incidents=incidents)
+def beside_story(results: Results, story: Story | None) -> Results:
+    """Return the results for a page, with the leading incident first.
+
+    A story that leads is more exact, so the incidents then lose the faults and stores that they only suspect.
+    """
+    results = with_leading_first(results)
+    if story is None or not leads(story, results):
+        return results
+    incidents = [_without_suspects(each) for each in results.incidents]
+    return replace(results, incidents=[*(_yielding_to(story.store, each) for each in incidents[:1]), *incidents[1:]])
+
+
+def _without_suspects(incident: Incident) -> Incident:
+    sentence, suspects = _SUSPECT.subn("", incident.sentence)
+    return replace(incident, sentence=sentence, details=[] if suspects else incident.details, coincides=[])
+
+
+def _yielding_to(store: str, incident: Incident) -> Incident:
+    """Return the incident without its stores, if they do not include the one that the trace shows for its read."""
+    answered = _ANSWERED.fullmatch(incident.sentence)
+    if not store or answered is None or store in re.split(", | and ", answered["stores"]):
+        return incident
+    return replace(incident, sentence=upper_first(f"{answered['reads']} returned {answered['values']}."))
 
 
 def story_entries(story: Story) -> Iterator[tuple[str, str]]:

@@ -52,8 +52,7 @@ class KeyVersions:
         due, ts = self._focus.writer, self._due_ts
         if due is None or not ts:
             return
-        held = [each.node for each in self._replicas if any(_is_version_at(write, ts) for write in each.writes)]
-        lacking = [each for each in self._replicas if each.node not in held and _covers(each, ts)]
+        held, lacking = self._holders()
         places = [f"on {listed(held)}"] if held else []
         places += [f"not on {listed([each.node for each in lacking], 'or')}"] if lacking else []
         if not places:
@@ -64,11 +63,30 @@ class KeyVersions:
             observed += " It is below the safe point, so garbage collection may have removed it."
             if older := [each.node for each in lacking if _only_older_put(each, ts)]:
                 observed += f" But an older put is the newest version on {listed(older)}."
+                kinds = {write.type for each in self._replicas for write in each.writes if write.commit_ts == ts}
+                what = "a put" if "Put" in kinds else "a delete mark"
                 inferred = (
-                    "Garbage collection may drop a delete mark only together with all older versions. It seems to "
+                    f"Garbage collection may drop {what} only together with all older versions. It seems to "
                     "have dropped the newer record alone, unless the replica never had it."
                 )
         yield Clue(observed, inferred)
+
+    def locked(self) -> dict[str, int]:
+        """Return the start_ts of the lock that each store held, if these are the records of the story's key."""
+        replicas = self._replicas if self._name == self._focus.key else []
+        return {each.node: each.lock.start_ts for each in replicas if each.lock and each.lock.type != "PessimisticLock"}
+
+    def lacking(self) -> list[str]:
+        """Return the stores that lack the version that was due, although garbage collection cannot have removed it."""
+        safe_point = self._capture.safe_point
+        is_kept = safe_point is not None and self._due_ts > safe_point
+        return [each.node for each in self._holders()[1] if is_kept and not each.lock]
+
+    def _holders(self) -> tuple[list[str], list[ReplicaRecords]]:
+        """Return the stores that hold the version that was due, and the replicas that certainly do not."""
+        ts = self._due_ts
+        held = [each.node for each in self._replicas if any(_is_version_at(write, ts) for write in each.writes)]
+        return held, [each for each in self._replicas if each.node not in held and _covers(each, ts)]
 
     def _find_due_ts(self) -> int:
         """Return the commit_ts of the missed write, or a timestamp just before it; 0 if neither is known."""

@@ -53,7 +53,7 @@ CAUSES = {
     "not to have included this read": ([request("Get", 200), ASYNC], []),
     "seems to have passed the lock": ([ASYNC, request("Get", 303)], []),
     "raise its max_ts from PD": ([request("Get", 200, store="kv2"), ASYNC], [(250, "kv1", ELECTED)]),
-    "safe timestamp": ([ASYNC, request("Get", 400, modes=("stale-read",))], []),
+    "safe timestamp": ([ASYNC, request("Get", 400, store="kv2", modes=("stale-read",))], []),
     "answered locally": ([request("Get", 200, store="kv2", modes=("replica-read",)), ASYNC], []),
     "when it stepped down": (
         [ASYNC, request("Get", 400, store="kv2")],
