@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from quorumquake.checkers.library.blame import blames_cluster
 from quorumquake.checkers.library.mistakes import TAP
-from quorumquake.harness.core.text import printable, upper_first
+from quorumquake.checkers.library.review import ACCUSATIONS, WITHDRAWN
+from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.core.verdict import Results
 
 
@@ -24,6 +25,19 @@ def culprit_words(results: Results) -> str:
 
 
 def origin_words(results: Results) -> str:
+    """Return sentences on withdrawn accusations and on the origin of anomalies, each after a space."""
+    return _withdrawn_words(results) + _tap_words(results)
+
+
+def _withdrawn_words(results: Results) -> str:
+    number = results.details_of(ACCUSATIONS).get(WITHDRAWN)
+    if not number or not isinstance(number, int):
+        return ""
+    what = count(number, "accusation")
+    return f" The check withdrew {what} against the library that the recorded facts do not support."
+
+
+def _tap_words(results: Results) -> str:
     """Return a space and a sentence on what the tap shows of the origin of anomalies, unless the run is valid."""
     gaps = _gaps(results)
     if gaps is None or results.valid is True:

@@ -28,6 +28,7 @@ from quorumquake.harness.history.history import History
 
 CLIENT_DAMAGE: Final = "client-damage"  # the name of an anomaly that the library can have caused
 EXCUSED: Final = "the client's mistakes can explain its anomalies, which may hide others"
+_SPOILED: Final = "the tap has rejected results by mistake, which can explain the slow recovery"
 _KILLED: Final = "a client ended during a transaction, and what the tap had seen of it is lost"
 
 # No write of the workload can cause these.
@@ -58,14 +59,22 @@ class Causes:
         noted: the mistakes that it has noted.
         elsewhere: those of other histories of a long run. A client may harm a transaction of another epoch.
         is_whole: whether its checkers judge the data of all epochs.
+        spoiled: the invocations of the operations that lost their result to a withdrawn accusation.
     """
 
     def __init__(
-        self, history: History, noted: Sequence[NotedMistake], elsewhere: Sequence[Mistake], *, is_whole: bool
+        self,
+        history: History,
+        noted: Sequence[NotedMistake],
+        elsewhere: Sequence[Mistake],
+        *,
+        is_whole: bool,
+        spoiled: Sequence[int],
     ) -> None:
         by_start, self._untold = _writers(history)
         self._history = history
         self._noted = noted
+        self._spoiled = spoiled
         self._causes: list[_Cause] = []
         for invoked, mistake in noted:
             if mistake.harm == "none":
@@ -113,12 +122,21 @@ class Causes:
 
     def _obstacle(self, anomaly: Anomaly) -> Mistake | None:
         """Return a mistake that made an operation fail after the last fault, if the anomaly is about operations."""
+        slowing = self._slowing(anomaly, [invoked for invoked, _ in self._noted])
+        later = (mistake for invoked, mistake in self._noted if invoked in slowing)
+        return next((each for each in later if each.name != UNWATCHED and each.harm == "none"), None)
+
+    def is_by_tap(self, anomaly: Anomaly) -> bool:
+        """Return whether an anomaly is a slow recovery that a withdrawn accusation can have caused."""
+        return anomaly.name == _SLOW_RECOVERY and bool(self._slowing(anomaly, self._spoiled))
+
+    def _slowing(self, anomaly: Anomaly, failed: Sequence[int]) -> set[int]:
+        """Return those of some operations that ended after the last fault, if the anomaly is about operations."""
         if "operation" not in anomaly.explanation:
-            return None
+            return set()
         history = self._history
         healed = max((fault.end_ns for fault in faults_of(history) if fault.verified), default=0)
-        later = (mistake for invoked, mistake in self._noted if history.time[history.pair[invoked]] >= healed)
-        return next((each for each in later if each.name != UNWATCHED and each.harm == "none"), None)
+        return {invoked for invoked in failed if history.time[history.pair[invoked]] >= healed}
 
 
 def _names_writers(checker: str, anomaly: Anomaly) -> bool:
@@ -174,18 +192,21 @@ def shift_blame(verdicts: Sequence[Verdict], causes: Causes, context: CheckConte
 def _without_damage(verdict: Verdict, causes: Causes, context: CheckContext, damage: list[Anomaly]) -> Verdict:
     """Return what remains of a verdict, and add an example of each group of excused anomalies to ``damage``."""
     left: list[Anomaly] = []
+    doubtful: set[str] = set()
     excused: dict[tuple[str, str], list[tuple[Anomaly, Mistake]]] = {}
     for anomaly in verdict.anomalies:
         if mistake := causes.find(verdict.checker, anomaly):
             excused.setdefault((anomaly.name, mistake.kind), []).append((anomaly, mistake))
+        elif causes.is_by_tap(anomaly):
+            doubtful.add(anomaly.name)
         else:
             left.append(anomaly)
-    if not excused:
+    if not excused and not doubtful:
         return verdict
     damage += [_as_damage(*group[0], len(group)) for group in excused.values()]
 
     # Of a name with excused cases, those that the checker has only counted prove nothing.
-    doubtful = {name for name, _ in excused}
+    doubtful |= {name for name, _ in excused}
     proven = Counter(anomaly.name for anomaly in left)
     counts = {name: number if name in doubtful else verdict.counts.get(name, number) for name, number in proven.items()}
     if verdict.models and are_allowed(left, counts, context.asked):
@@ -193,7 +214,8 @@ def _without_damage(verdict: Verdict, causes: Causes, context: CheckContext, dam
     broken = {model for anomaly in left for model in anomaly.rules_out}
     models = {model: valid if valid or model in broken else "unknown" for model, valid in verdict.models.items()}
     verdict = replace(verdict, anomalies=left, counts=counts, models=models, rest="unknown")
-    return replace(verdict, note="") if left else replace(verdict, valid="unknown", note=EXCUSED)
+    reason = EXCUSED if excused else _SPOILED
+    return replace(verdict, note="") if left else replace(verdict, valid="unknown", note=reason)
 
 
 def _as_damage(anomaly: Anomaly, mistake: Mistake, cases: int) -> Anomaly:

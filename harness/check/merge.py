@@ -26,7 +26,7 @@ from quorumquake.harness.core.verdict import (
 _WARNINGS: Final = 20  # of all epochs
 _COUNTED: Final = frozenset(  # the details of checkers that add up
     ("acknowledged", "read_back", "whole", "half", "denied", "shown", "stuck", "reads", "complete_reads",
-     "transactions", "with_read_timestamp", DROPPED)
+     "transactions", "with_read_timestamp", "withdrawn", DROPPED)
 )  # fmt: skip
 ONCE_IS_ENOUGH: Final = "replicas"  # this checker asks whether the run has shown something
 _WEIGHT: Final[Mapping[Validity, int]] = {True: 0, "unknown": 1, False: 2}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextvars import ContextVar
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -25,6 +25,28 @@ Harm = Literal[
     "corrupt",  # the stores may hold a key, a value or a timestamp that no operation has recorded
 ]
 
+# These breaches concern only the reads of their transaction, which then fail.
+BREACHES_OF_READS: Final = ("stale-start", "ignored-lock")
+_HARMS: Final[dict[str, Harm]] = {
+    **dict.fromkeys(BREACHES_OF_READS, "none"),
+    "unsafe-rollback": "undone",
+    "unfounded-rollback": "undone",
+    "success-without-commit": "torn",
+    "commit-without-prewrite": "torn",
+    "secondary-before-primary": "torn",
+    "wrong-prewrite": "torn",
+    "lost-lock": "torn",
+    "dropped-write": "torn",
+    "dropped-check": "torn",
+}
+
+ENOUGH_TRIES: Final = 3  # a call that was cut short must have met a lock this often, or it had no fair chance
+
+
+def harm_of(kind: str) -> Harm:
+    """Return what a breach or a wrong write of this kind may have done to the data."""
+    return _HARMS.get(kind, "corrupt")
+
 
 class Mistake(msgspec.Struct, frozen=True, omit_defaults=True):
     """A mistake of a library or its driver, or a gap in which the tap could not have seen one.
@@ -36,6 +58,8 @@ class Mistake(msgspec.Struct, frozen=True, omit_defaults=True):
         harm: what it may have done to the data.
         start_ts: the transaction concerned, which may be that of another operation; 0 if there is none.
         lines: the last lines of a driver that failed.
+        facts: what an accusation rests on. ``checkers.library.review`` reads them, so that a flaw in them does not make
+            the history unreadable. Older histories have none.
     """
 
     name: str
@@ -44,6 +68,7 @@ class Mistake(msgspec.Struct, frozen=True, omit_defaults=True):
     harm: Harm = "none"
     start_ts: int = 0
     lines: tuple[str, ...] = ()
+    facts: Any = msgspec.UNSET
 
 
 NOTED_MISTAKES: Final[ContextVar[list[Mistake] | None]] = ContextVar("NOTED_MISTAKES", default=None)

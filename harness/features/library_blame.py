@@ -14,6 +14,7 @@ from quorumquake.checkers.evidence import merge, run_checks
 from quorumquake.checkers.known import first_of_each
 from quorumquake.checkers.library.blame import Causes, blames_cluster, shift_blame
 from quorumquake.checkers.library.mistakes import LibraryMistakes, judge_tap, mistakes_in
+from quorumquake.checkers.library.review import Review
 from quorumquake.checkers.models import together
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -49,11 +50,13 @@ class LibraryBlame(Feature):
         """Judge the library before the other checkers run, because their intermediate results need its mistakes."""
         library = self.spec.library
         assert library is not None
-        self._noted = mistakes_in(case.history)
+        self._review = Review(mistakes_in(case.history))
+        noted = self._review.upheld
         self._causes: Causes | None = None
-        self._own = run_checks([LibraryMistakes(library.title, self._noted)], case.history, case.context)
-        self._own.append(judge_tap(self._noted, has_tap=library.has_relay))
-        if any(mistake.harm != "none" for _, mistake in self._noted):
+        self._own = run_checks([LibraryMistakes(library.title, noted)], case.history, case.context)
+        self._own.append(judge_tap(noted, has_tap=library.has_relay))
+        self._own += self._review.verdicts()
+        if any(mistake.harm != "none" for _, mistake in noted):
             case.context.known |= frozenset(ANOMALIES)  # the first anomalies of a name may all be the client's
         return checkers
 
@@ -61,7 +64,9 @@ class LibraryBlame(Feature):
         verdicts = [*results.verdicts, *self._own]
         if any(map(blames_cluster, verdicts)):
             if self._causes is None:
-                self._causes = Causes(case.history, self._noted, _noted_elsewhere(case), is_whole=case.is_whole)
+                noted, spoiled = self._review.upheld, self._review.spoiled
+                elsewhere = _noted_elsewhere(case)
+                self._causes = Causes(case.history, noted, elsewhere, is_whole=case.is_whole, spoiled=spoiled)
             verdicts = shift_blame(verdicts, self._causes, case.context)
         verdicts.sort(key=lambda each: not blames_cluster(each))  # reports begin with the first anomaly
         return replace(
@@ -100,5 +105,6 @@ def _noted_elsewhere(case: CheckCase) -> list[Mistake]:
     found: list[Mistake] = []
     for open_source in openers:
         with contextlib.suppress(UsageError):  # it is still empty, or its own check reports the damage
-            found += [mistake for _, mistake in mistakes_in(History.load(open_source())) if mistake.harm != "none"]
+            upheld = Review(mistakes_in(History.load(open_source()))).upheld
+            found += [mistake for _, mistake in upheld if mistake.harm != "none"]
     return found

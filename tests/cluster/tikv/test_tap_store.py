@@ -5,6 +5,7 @@ from unittest import mock
 import msgspec
 import pytest
 
+from quorumquake.checkers.library.review import judge_again
 from quorumquake.cluster.api import errors
 from quorumquake.cluster.api.raw import RawAnswer
 from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, RequestFault
@@ -13,6 +14,7 @@ from quorumquake.cluster.tikv.clients.tap.questions import Tap, TapReport, Wrong
 from quorumquake.cluster.tikv.clients.tap.store import WatchedRawStore, _as_mistake
 from quorumquake.harness.core.mistakes import NOTED_MISTAKES
 from quorumquake.harness.system.aio import run_in_real_time
+from tests.checkers.library.test_review import LOCK
 
 PAIRS = [(b"a", b"1"), (b"b", b"2")]
 
@@ -34,7 +36,9 @@ def outcome_of(call, said, faults=(), resolve_lock=None, **report):
         except errors.StoreError as error:
             return error
 
-    return run_in_real_time(main()), [each.name for each in noted]
+    outcome = run_in_real_time(main())
+    assert all(each.facts and judge_again(each) == each for each in noted if each.name != "unwatched")
+    return outcome, [each.name for each in noted]
 
 
 def test_raw_attempts_come_from_the_tap():
@@ -65,14 +69,15 @@ def test_a_raw_scan_with_a_foreign_key_fails():
     ],
 )
 def test_an_expired_lock_counts_only_if_the_library_had_a_chance(error, times, faults, is_blamed):
-    lock = {"key": b"a", "start_ts": 3, "kind": "async", "times": times}
+    lock = {"key": b"a", "start_ts": 3, "kind": "async", "times": times, "facts": LOCK}
     resolved = []
     _, noted = outcome_of("snapshot", error(), faults, resolved.append, expired_lock=lock)
     assert (noted, resolved) == ((["unresolved-lock"], [b"a"]) if is_blamed else ([], []))
 
 
 def test_a_read_past_a_lock_fails_although_a_store_has_answered_it():
-    breach = {"kind": "ignored-lock", "text": "the library read past a lock", "start_ts": 7}
+    facts = {"rule": "isolation", "level": "RC"}
+    breach = {"kind": "ignored-lock", "text": "the library read past a lock", "start_ts": 7, "facts": facts}
     assert isinstance(outcome_of("snapshot", b"1", reads=PAIRS, breaches=[breach])[0], WrongResult)
 
 

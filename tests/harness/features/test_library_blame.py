@@ -6,7 +6,9 @@ from unittest import mock
 import msgspec
 import pytest
 
-from quorumquake.checkers.library.blame import CLIENT_DAMAGE
+from quorumquake.checkers.library.blame import CLIENT_DAMAGE, Causes, shift_blame
+from quorumquake.checkers.library.mistakes import mistakes_in
+from quorumquake.checkers.library.review import Review
 from quorumquake.cluster.api.errors import Undetermined
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.check.whole_run import check_run
@@ -16,6 +18,7 @@ from quorumquake.harness.core.interpreter import GuardedClient
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.mistakes import NOTED_MISTAKES, Mistake
 from quorumquake.harness.core.op import CLIENT_MISTAKES, NEMESIS
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
@@ -29,6 +32,7 @@ from tests.workloads.test_saboteurs import OPTIONS, SHORT, SIMULATED
 
 LIBRARY = LibraryFacts("some-client", "1.0", can=("optimistic", "two-phase"), has_relay=True)
 STUCK = Mistake("unresolved-lock", "async", "the library failed at a lock")
+DROPPED = {"rule": "write", "key": "a", "asked": ["1"], "guard": "", "sent_as": "", "sent": None, "is_committed": True}
 CRASH = Mistake("driver-failure", "crashed", "the driver ended", lines=("panicked at <commit.rs>",))
 
 
@@ -177,6 +181,51 @@ def test_a_failure_of_the_tap_blames_nobody():
     run = record("bank", saboteurs.Saboteur(), [Mistake("relay-failure", "ended", "killed")])
     results = judged(*run, client_anomalies="fail")
     assert (results.valid, results.counts()) == ("unknown", {})
+
+
+def with_facts(run, facts):
+    """Return a run, each of whose mistakes has these facts."""
+    spec, history = run
+    ops = list(history.ops())
+    for at, op in enumerate(ops):
+        if noted := (op.ext or {}).get(CLIENT_MISTAKES):
+            ops[at] = op.replace(ext=op.ext | {CLIENT_MISTAKES: [each | {"facts": facts} for each in noted]})
+    changed = History.from_ops(ops, check_of(spec).workload.encoder())
+    changed.attachments = history.attachments
+    return spec, changed
+
+
+def test_an_accusation_that_its_facts_support_has_the_verdict_of_one_without_facts(torn):
+    old, new = judged(*torn), judged(*with_facts(torn, DROPPED))
+    assert (new.valid, new.counts(), headline(new)) == (old.valid, old.counts(), headline(old))
+    assert [each.checker for each in new.verdicts] == [each.checker for each in old.verdicts]
+
+
+def test_the_blame_goes_to_tikv_if_the_facts_show_that_the_library_has_sent_the_write(torn):
+    results = judged(*with_facts(torn, DROPPED | {"sent_as": "put", "sent": "1"}))
+    assert headline(results).endswith("TiKV is to blame")
+    assert results.counts().keys().isdisjoint({CLIENT_DAMAGE, "wrong-write"})
+    assert "withdrew 4 accusations" in text_of(results, torn[1])
+
+
+def test_malformed_facts_neither_blame_tikv_nor_pass(torn, clumsy):
+    assert judged(*with_facts(torn, {"rule": "write"})).counts() == judged(*torn).counts()
+    results = judged(*with_facts(clumsy, {"rule": "write"}), client_anomalies="ignore")
+    assert results.valid == "unknown"
+    assert "cannot be read" in text_of(results, clumsy[1])
+
+
+def test_a_result_that_was_rejected_by_mistake_is_named_and_makes_no_slow_recovery_of_tikv():
+    right = {"rule": "misread", "breaches": [{"rule": "isolation", "level": "SI"}]}
+    run = record("bank", saboteurs.Saboteur(), [Mistake("wrong-result", "snapshot", "text", facts=right)])
+    results = judged(*run, client_anomalies="fail")
+    assert results.valid is True
+    assert any("rejected" in each for each in results.assumptions())
+
+    slow = Verdict("recovery", valid=False, anomalies=[Anomaly("slow-recovery", [], "no operation succeeded")])
+    for spoiled, valid in (([], False), (Review(mistakes_in(run[1])).spoiled, "unknown")):
+        causes = Causes(run[1], [], [], is_whole=False, spoiled=spoiled)
+        assert [each.valid for each in shift_blame([slow], causes, mock.Mock())] == [valid]
 
 
 def test_a_malformed_note_is_refused():

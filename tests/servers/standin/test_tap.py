@@ -6,6 +6,7 @@ import uuid
 
 import pytest
 
+from quorumquake.checkers.library.review import judge_again
 from quorumquake.cluster.api import errors
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
@@ -16,6 +17,11 @@ from quorumquake.cluster.tikv.pd_api import parse_pd_url
 from quorumquake.harness.core.mistakes import NOTED_MISTAKES
 from quorumquake.harness.core.op import CLIENT_SAID
 from quorumquake.harness.system.aio import run_in_real_time
+
+
+def is_upheld(mistake):
+    """Return whether the check upholds a mistake, by its facts unless it is a failure."""
+    return bool(mistake.facts or mistake.name.endswith("-failure")) and judge_again(mistake) == mistake
 
 
 class Bed:
@@ -40,6 +46,7 @@ class Bed:
                 await self.go.close()
 
         run_in_real_time(main())
+        assert all(map(is_upheld, self.mistakes))
         return {(each.name, each.kind) for each in self.mistakes}
 
     async def writing(self, value):
@@ -104,7 +111,8 @@ def test_a_wrong_result_fails_its_operation(run):
             txn = await bed.store.begin("pessimistic")
             with pytest.raises(WrongResult):
                 await call(txn)
-            assert bed.mistakes.pop().kind == op
+            mistake = bed.mistakes.pop()
+            assert (mistake.kind, is_upheld(mistake)) == (op, True)
             await txn.rollback()
 
     assert not run(test)

@@ -4,34 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Final, Literal
+from typing import Any, Literal
 
 import msgspec
 
 from quorumquake.cluster.api import CommitMode, ReadSource, errors
+from quorumquake.cluster.tikv.clients.tap.facts import Accusation
 from quorumquake.harness.core.mistakes import (
+    BREACHES_OF_READS,
     NOTED_MISTAKES,
     PROTOCOL_BREACH,
     TAP_FAILURE,
     UNWATCHED,
     WRONG_RESULT,
-    Harm,
     Mistake,
+    harm_of,
 )
 from quorumquake.harness.system.aio import shield
-
-# These breaches concern only the reads of their transaction, which then fail.
-_OF_READS: Final = ("stale-start", "ignored-lock")
-_HARMS: Final[dict[str, Harm]] = {  # any other breach counts as corrupt
-    **dict.fromkeys(_OF_READS, "none"),
-    "unsafe-rollback": "undone",
-    "unfounded-rollback": "undone",
-    "success-without-commit": "torn",
-    "commit-without-prewrite": "torn",
-    "secondary-before-primary": "torn",
-    "wrong-prewrite": "torn",
-    "lost-lock": "torn",
-}
 
 
 class ScannedRange(msgspec.Struct):
@@ -50,6 +39,7 @@ class ExpiredLock(msgspec.Struct):
     kind: str
     expired_ms: int = 0
     times: int = 0
+    facts: dict[str, Any] = {}
 
 
 class Breach(msgspec.Struct):
@@ -58,11 +48,12 @@ class Breach(msgspec.Struct):
     kind: str
     text: str
     start_ts: int
+    facts: dict[str, Any]
 
     def as_mistake(self) -> Mistake:
         """Return the breach as a note of an operation."""
-        harm = _HARMS.get(self.kind, "corrupt")
-        return Mistake(PROTOCOL_BREACH, self.kind, f"{self.text}, in transaction {self.start_ts}", harm, self.start_ts)
+        text = f"{self.text}, in transaction {self.start_ts}"
+        return Mistake(PROTOCOL_BREACH, self.kind, text, harm_of(self.kind), self.start_ts, facts=self.facts)
 
 
 class TapReport(msgspec.Struct):
@@ -84,6 +75,7 @@ class TapReport(msgspec.Struct):
     commit_ts: int = 0
     mode: CommitMode | Literal[""] = ""
     attempts: list[int] = []  # for each key of a raw write
+    grant: dict[str, Any] = {}  # the facts about a timestamp that was not seen
 
 
 class WrongResult(errors.StoreError):
@@ -100,10 +92,10 @@ def note_mistake(mistake: Mistake) -> None:
         noted.append(mistake)
 
 
-def reject_result(call: str, text: str) -> WrongResult:
+def reject_result(call: str, wrong: Accusation) -> WrongResult:
     """Note that a call of the library had a wrong result, and return the error that replaces this result."""
-    note_mistake(Mistake(WRONG_RESULT, call, text))
-    return WrongResult(text)
+    note_mistake(Mistake(WRONG_RESULT, call, wrong.text, facts=wrong.facts))
+    return WrongResult(wrong.text)
 
 
 class Tap:
@@ -118,7 +110,7 @@ class Tap:
         has_failed: whether the tap has ended, and with it all that it knew.
         is_used: whether the driver has reported a timestamp that passed the tap. Until then it may bypass the tap,
             so a missing request proves nothing.
-        misread: the timestamps at which a read has broken a rule.
+        misread: the facts of the breaches of reads, by their timestamp.
         unnoted: mistakes that wait for an operation to note them.
     """
 
@@ -135,7 +127,7 @@ class Tap:
         self.exists = exchange is not None
         self.has_failed = False
         self.is_used = False
-        self.misread: set[int] = set()
+        self.misread: dict[int, list[dict[str, Any]]] = {}
 
     async def ask(self, about: str, **question: Any) -> TapReport:
         """Return the tap's answer, and note all new mistakes. The answer is empty without a working tap."""
@@ -158,7 +150,9 @@ class Tap:
             self.unnoted.append(Mistake(TAP_FAILURE, "ended", str(error)))
             return TapReport()
         self.unnoted += [breach.as_mistake() for breach in report.breaches]
-        self.misread.update(breach.start_ts for breach in report.breaches if breach.kind in _OF_READS)
+        for breach in report.breaches:
+            if breach.kind in BREACHES_OF_READS:
+                self.misread.setdefault(breach.start_ts, []).append(breach.facts)
         return report
 
     def proves(self, report: TapReport) -> bool:
@@ -178,4 +172,6 @@ class Tap:
         report = await self.ask("timestamp", ts=ts, since=since)
         self.is_used |= report.seen
         if not report.seen and self.proves(report):
-            raise reject_result("timestamp", f"the library used the timestamp {ts}, which was not a new one from PD")
+            text = f"the library used the timestamp {ts}, which was not a new one from PD"
+            facts = {"rule": "timestamp", "grant": report.grant, "has_used_tap": self.is_used}
+            raise reject_result("timestamp", Accusation(text, facts))

@@ -18,6 +18,7 @@ from quorumquake.cluster.tikv.clients.driver.process import DriverProcess, Failu
 from quorumquake.cluster.tikv.clients.driver.protocol import SENDING_BOUND_S
 from quorumquake.cluster.tikv.clients.driver.store import RAW_SCAN_LIMIT, DriverStore, DriverStores
 from quorumquake.cluster.tikv.clients.tap.audit import Answers, quoted
+from quorumquake.cluster.tikv.clients.tap.facts import Accusation, key_fact
 from quorumquake.cluster.tikv.clients.tap.questions import Tap, TapReport, note_mistake, reject_result
 from quorumquake.cluster.tikv.clients.tap.transactions import WatchedReads, WatchedTxn
 from quorumquake.harness.core.mistakes import DRIVER_FAILURE, NOTED_MISTAKES, WRONG_WRITE, Mistake
@@ -169,8 +170,10 @@ class WatchedRawStore(WatchedStore):
         if wrong := _check_raw(call, pairs, answer, report):
             raise reject_result(f"raw-{call}", wrong)
         if is_write and not answer.pairs and 0 in report.attempts:
-            text = f"the library acknowledged a write of {quoted(keys[report.attempts.index(0)])} that no store took"
-            note_mistake(Mistake(WRONG_WRITE, f"raw-{call}", text, "corrupt"))  # it may have sent another value
+            key = keys[report.attempts.index(0)]
+            text = f"the library acknowledged a write of {quoted(key)} that no store took"
+            facts = {"rule": "raw-write", "key": key_fact(key), "attempts": 0, "is_acknowledged": True}
+            note_mistake(Mistake(WRONG_WRITE, f"raw-{call}", text, "corrupt", facts=facts))  # perhaps another value
             raise errors.Undetermined(text)
         return RawAnswer(answer.pairs, _most_attempts(report.attempts, answer.attempts))
 
@@ -180,8 +183,8 @@ def _most_attempts(at_tap: Sequence[int], of_driver: Sequence[int]) -> list[int]
     return [max(counts) for counts in zip_longest(at_tap, of_driver[: len(at_tap)], fillvalue=0)]
 
 
-def _check_raw(call: str, pairs: Sequence[RawPair], answer: RawAnswer, report: TapReport) -> str:
-    """Return what is wrong with the pairs that a raw call has returned; empty if nothing is."""
+def _check_raw(call: str, pairs: Sequence[RawPair], answer: RawAnswer, report: TapReport) -> Accusation | None:
+    """Return what is wrong with the pairs that a raw call has returned; None if nothing is."""
     answers = Answers()
     answers.add(report)
     if call == "scan":

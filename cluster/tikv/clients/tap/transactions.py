@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -11,14 +12,14 @@ from quorumquake.cluster.api.layer import Layer
 from quorumquake.cluster.api.requests import DONE_TO_REQUESTS
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.tikv.clients.driver.store import DriverFailed
-from quorumquake.cluster.tikv.clients.tap.audit import Answers, Value, WrongWrite, find_wrong_writes, quoted
+from quorumquake.cluster.tikv.clients.tap.audit import Answers, Value, find_wrong_writes, quoted
+from quorumquake.cluster.tikv.clients.tap.facts import MOST_OF_KIND, Accusation
 from quorumquake.cluster.tikv.clients.tap.questions import Tap, TapReport, note_mistake, reject_result
-from quorumquake.harness.core.mistakes import UNRESOLVED_LOCK, WRONG_WRITE, Mistake
+from quorumquake.harness.core.mistakes import ENOUGH_TRIES, UNRESOLVED_LOCK, WRONG_WRITE, Mistake, harm_of
 from quorumquake.harness.core.op import CLIENT_SAID
 
 T = TypeVar("T")
 
-_ENOUGH_TRIES: Final = 3  # a call that was cut short must have met a lock this often, or it had no fair chance
 # A call with one of these errors has failed for another reason than a lock.
 _NOT_BY_LOCK: Final = (errors.WriteConflict, errors.KeyExists, errors.RolledBack, errors.LostValue, DriverFailed)
 
@@ -28,14 +29,15 @@ def _note_expired_lock(error: BaseException, report: TapReport, tap: Tap) -> Non
     lock = report.expired_lock
     if lock is None or isinstance(error, _NOT_BY_LOCK):
         return
-    gave_up = isinstance(error, errors.Aborted) and not isinstance(error, errors.Unavailable)
     was_stopped = COMMIT_DEADLINE.get() or any(each.fault == "abandoned" for each in DONE_TO_REQUESTS.get([]))
-    if lock.times >= (1 if gave_up and not was_stopped else _ENOUGH_TRIES):
+    gave_up = isinstance(error, errors.Aborted) and not isinstance(error, errors.Unavailable) and not was_stopped
+    if lock.times >= (1 if gave_up else ENOUGH_TRIES):
         text = (
             f"the library failed at the lock of transaction {lock.start_ts} on key {quoted(lock.key)}, which had "
             f"expired {lock.expired_ms:,} ms before, although the stores answered all its requests"
         )
-        note_mistake(Mistake(UNRESOLVED_LOCK, f"{lock.kind} lock", text, start_ts=lock.start_ts))
+        facts = {"rule": "expired-lock", **lock.facts, "times": lock.times, "gave_up": gave_up}
+        note_mistake(Mistake(UNRESOLVED_LOCK, f"{lock.kind} lock", text, start_ts=lock.start_ts, facts=facts))
         tap.resolve_lock(lock.key)
 
 
@@ -100,8 +102,9 @@ class WatchedReads(Layer):
             raise
         ts = await self._read_ts()
         report = await self._tap.ask("snapshot", ts=ts, since=self._since) if ts else TapReport()
-        if ts in self._tap.misread:
-            raise reject_result("snapshot", f"the library broke a rule of snapshots when it read at {ts}")
+        if breaches := ts and self._tap.misread.get(ts):
+            text = f"the library broke a rule of snapshots when it read at {ts}"
+            raise reject_result("snapshot", Accusation(text, {"rule": "misread", "breaches": list(breaches)}))
         self._is_watched &= self._tap.proves(report)
         self._answers.add(report)
         self._sources += report.sources
@@ -241,12 +244,14 @@ class WatchedTxn(WatchedReads):
         deleted = {key for key, kind, _ in report.writes if kind == "delete"}
         undone = {key for key in self._inserted - deleted if self._answers.own.get(key) is None}
         asked = {key: value for key, value in self._answers.own.items() if key not in undone}
-        wrong = find_wrong_writes(asked, self._guards, report, is_committed=is_committed)
-        for each in {each.kind: each for each in wrong}.values():
-            self._note_write(each)
+        noted: Counter[str] = Counter()
+        for kind, wrong in find_wrong_writes(asked, self._guards, report, is_committed=is_committed):
+            noted[kind] += 1
+            if noted[kind] <= MOST_OF_KIND:
+                self._note_write(kind, wrong)
 
-    def _note_write(self, wrong: WrongWrite) -> None:
-        note_mistake(Mistake(WRONG_WRITE, *wrong, start_ts=self.inner.start_ts))
+    def _note_write(self, kind: str, wrong: Accusation) -> None:
+        note_mistake(Mistake(WRONG_WRITE, kind, wrong.text, harm_of(kind), self.inner.start_ts, facts=wrong.facts))
 
     async def rollback(self) -> None:
         """Release all locks."""
@@ -263,7 +268,8 @@ class WatchedTxn(WatchedReads):
         """End a transaction whose commit was never asked for."""
         report = await self._end(outcome)
         if report.commit_ts:
-            self._note_write(WrongWrite("unasked-commit", "the library committed without a call of commit", "corrupt"))
+            facts = {"rule": "end", "commit_ts": report.commit_ts, "has_called_commit": False}
+            self._note_write("unasked-commit", Accusation("the library committed without a call of commit", facts))
         return report
 
     async def _end(self, outcome: str, commit_ts: int = 0) -> TapReport:

@@ -178,6 +178,8 @@ func TestAnExpiredLockCountsOnlyIfAllWasAnswered(t *testing.T) {
 		d.checkStatus(c.status)
 		if lock := d.end("failed")["expired_lock"]; (lock != nil) != c.counts {
 			t.Errorf("%s: %v", name, lock)
+		} else if lock != nil {
+			expectExample(t, "expired-lock", lock.(Fields)["facts"])
 		}
 	}
 }

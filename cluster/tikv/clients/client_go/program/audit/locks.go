@@ -50,7 +50,12 @@ func (l *Ledger) judgeLocking(t *record, r *kvrpcpb.PessimisticLockRequest, a *k
 			state := t.key(found.key)
 			switch isHeld := t.holds(found.key, r.ForUpdateTs); {
 			case isHeld && !bytes.Equal(state.lockedValue, found.value):
-				l.blame(t, "lost-lock", "locked %q again, which hid a change since the first lock", t.plain(found.key))
+				facts := Fields{
+					"rule": "second-lock", "key": t.keyFact(found.key), "failed_tss": slices.Clone(t.conflicts),
+					"first_ts": state.lockedTS, "first_value": valueFact(state.lockedValue),
+					"second_ts": r.ForUpdateTs, "second_value": valueFact(found.value),
+				}
+				l.blame(t, "lost-lock", facts, "locked %q again, which hid a change since the first lock", t.plain(found.key))
 			case !isHeld && r.ReturnValues && r.ForUpdateTs > state.lockedTS:
 				state.lockedTS, state.lockedValue = r.ForUpdateTs, found.value
 			}
@@ -178,6 +183,12 @@ func (l *Ledger) expiredLock(t *record, since moment) Fields {
 			return Fields{
 				"key": t.plain(lock.Key), "primary": t.plain(lock.PrimaryLock), "start_ts": owner.ts, "kind": kind,
 				"expired_ms": expiredMS, "times": met.times,
+				"facts": Fields{
+					"start_ts": owner.ts, "kind": kind, "lifetime_ms": max(lock.LockTtl, owner.lifetimeMS),
+					"caller_ts": t.ts, "checked_ts": owner.checkedTS, "began_at": since, "met_at": met.since,
+					"resolved_at": owner.resolvedAt, "caller_failed_at": t.troubleAt, "resolver_failed_at": owner.troubleAt,
+					"pd_failed_at": l.pd.troubleAt, "unanswered": t.pending + owner.pending + len(l.pd.waiting),
+				},
 			}
 		}
 	}

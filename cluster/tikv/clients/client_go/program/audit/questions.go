@@ -64,6 +64,9 @@ func (l *Ledger) Answer(q Question) (*Report, error) {
 	case "timestamp":
 		at, _ := l.pd.granted.Get(q.TS)
 		report.Fields["seen"], report.Fields["complete"] = at > q.since, at > q.since || l.pd.isStale(q.TS, q.since)
+		if at <= q.since {
+			report.Fields["grant"] = l.pd.grant(q.TS, q.since)
+		}
 	case "breaches":
 	default:
 		return nil, fmt.Errorf("the tap does not know the question %q", q.Ask)

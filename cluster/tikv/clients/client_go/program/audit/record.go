@@ -24,8 +24,8 @@ type record struct {
 	seenAt    moment // of its own last request; 0: there was none
 	faults    *faults.Plan
 	listed    []*Exchange
-	droppedAt moment   // of the newest exchange that is no longer listed
-	breached  []string // the kinds that were reported
+	droppedAt moment              // of the newest exchange that is no longer listed
+	breached  map[string][]Fields // the facts that were reported, by their kind
 
 	// What the library has sent.
 	keys                 map[string]*keyState

@@ -85,7 +85,8 @@ func (l *Ledger) reportEnd(q Question, r *Report) {
 		t.isSealed = true
 	}
 	if isSeen && l.pd.isStale(t.ts, q.since) {
-		l.blame(t, "stale-start", "used the start_ts %d, which PD had not given to it after the transaction began", t.ts)
+		l.blame(t, "stale-start", Fields{"rule": "start", "grant": l.pd.grant(t.ts, q.since)},
+			"used the start_ts %d, which PD had not given to it after the transaction began", t.ts)
 	}
 	l.judgeKeyLists(t)
 	if q.Outcome == "committed" {
@@ -162,7 +163,7 @@ func (l *Ledger) reportBreaches(r *Report) {
 		for _, key := range slices.Sorted(maps.Keys(t.keys)) {
 			keys = append(keys, t.plain([]byte(key)))
 		}
-		r.Add("breaches", Fields{"kind": each.kind, "text": each.text, "start_ts": t.ts, "keys": keys})
+		r.Add("breaches", Fields{"kind": each.kind, "text": each.text, "facts": each.facts, "start_ts": t.ts, "keys": keys})
 	}
 	l.breaches = nil
 }

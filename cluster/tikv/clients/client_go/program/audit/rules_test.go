@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"slices"
 	"testing"
 
 	pb "github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -32,7 +33,7 @@ func claims(ts uint64) turn {
 	}
 }
 
-// expectBreach plays the turns, and expects one breach of a kind, or none for "".
+// expectBreach plays the turns, and expects breaches of one kind, or none for "".
 func expectBreach(t *testing.T, kind string, turns ...turn) {
 	t.Helper()
 	d := newDialogue()
@@ -40,7 +41,11 @@ func expectBreach(t *testing.T, kind string, turns ...turn) {
 		each(d)
 	}
 	found, _ := d.end("")["breaches"].([]any)
-	tikvtest.ExpectText(t, tikvtest.Mapped(found, func(each any) any { return each.(Fields)["kind"] }), "["+kind+"]")
+	kinds := tikvtest.Mapped(found, func(each any) any { return each.(Fields)["kind"] })
+	tikvtest.ExpectText(t, slices.Compact(kinds), "["+kind+"]")
+	for _, each := range found {
+		expectExample(t, kind, each.(Fields)["facts"])
+	}
 	tikvtest.ExpectText(t, d.report(Question{Ask: "breaches"})["breaches"], "<nil>")
 }
 
@@ -67,7 +72,12 @@ func TestRulesOfTwoPhases(t *testing.T) {
 
 	namesMore := plainPrewrite("a") // client-rust leaves a key out if it cannot find its region
 	namesMore.Secondaries = letters("b")
+	expectBreach(t, "commit-without-prewrite", prewritesBoth, asksPD, primary, says(plainPrewrite("c"), nil))
 	expectBreach(t, "commit-without-prewrite", says(namesMore, &pb.PrewriteResponse{}), asksPD, primary)
+
+	namesAnother := plainPrewrite("b")
+	namesAnother.PrimaryLock = []byte("\xff")
+	expectBreach(t, "wrong-prewrite", prewritesBoth, says(namesAnother, nil))
 
 	goesBack := func(d *dialogue) { d.grant(ownTS - 1) } // a fault of PD
 	expectBreach(t, "", prewritesBoth, goesBack, commitsAt("a", ownTS-1))
@@ -120,6 +130,8 @@ func TestRulesOfResolvers(t *testing.T) {
 	expectBreach(t, "", async, locked, resolvesAt(laterTS))
 	expectBreach(t, "", async, secondaries(), resolvesAt(0))
 	expectBreach(t, "unfounded-resolve", async, resolvesAt(laterTS))
+	forcesSync := says(&pb.CheckTxnStatusRequest{LockTs: otherTS, ForceSyncCommit: true}, nil)
+	expectBreach(t, "unfounded-resolve", async, forcesSync)
 	expectBreach(t, "unfounded-resolve", async, locked, resolvesAt(ownTS))
 }
 
@@ -141,6 +153,8 @@ func TestRulesOfReaders(t *testing.T) {
 	expectBreach(t, "", committed, takes)
 	expectBreach(t, "ignored-lock", committed, passes)
 	expectBreach(t, "ignored-lock", pushed, takes)
+	uncommitted := &pb.Context{IsolationLevel: pb.IsolationLevel_RC}
+	expectBreach(t, "ignored-lock", says(&pb.GetRequest{Version: ownTS, Context: uncommitted}, nil))
 	begins := func(d *dialogue) { d.since = d.report(Question{Ask: "breaches"})["mark"].(moment) }
 	expectBreach(t, "stale-start", begins, prewritesBoth)
 }
@@ -161,4 +175,14 @@ func TestASecondLockMustNotHideAChange(t *testing.T) {
 	}
 	expectBreach(t, "", first, again("1"))
 	expectBreach(t, "lost-lock", first, again("2"))
+}
+
+func TestATransactionReportsSomeDifferentBreachesOfAKind(t *testing.T) {
+	d := newDialogue()
+	for _, ts := range []uint64{1, 1, 2, 1, 3, 4, 5} {
+		resolvesAt(ts)(d)
+	}
+	found := d.end("")["breaches"].([]any)
+	claimed := tikvtest.Mapped(found, func(each any) any { return each.(Fields)["facts"].(Fields)["commit_ts"] })
+	tikvtest.ExpectText(t, claimed, "[1 2 3 4]")
 }
