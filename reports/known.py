@@ -43,7 +43,9 @@ class KnownEntry(msgspec.Struct):
         found = count(self.anomalies, "anomaly", "anomalies") + (f" in {self.runs} of {runs} runs" if runs > 1 else "")
         if self.entry.until:
             return f"{found}, accepted until {self.entry.until}"
-        return f"{found}, accepted by --only-new" + (f". {self.shipped.sentence}" if self.shipped else "")
+        link = "" if self.entry.link == self.entry.label else f" ({self.entry.link})"
+        seen = f", which we saw on {self.shipped.versions}" if self.shipped else ""
+        return printable(f'{found}, accepted by --only-new as "{self.entry.text}"{link}{seen}', _EXAMPLE)
 
     def warning(self) -> str:
         """Say which entry needs attention, and why; empty if it does not."""
@@ -94,8 +96,8 @@ def recognition_words(results: Results) -> str:
         words = f" New: {listed(new)}."
     for (name, match), number in recognised.items():
         total = max(explained[name], results.counts().get(name, 0))
-        share = f" ({number:,} of {total:,})" if number < total else ""
-        words += f" On {printable(name, 60)}{share}: {printable(match.sentence, _EXAMPLE)}"
+        share = f", in {number:,} of {total:,} cases," if number < total else ""
+        words += " " + printable(match.sentence_on(f"The anomaly {name}{share}"), _EXAMPLE)
     return words
 
 

@@ -29,6 +29,7 @@ from quorumquake.harness.history.history import History
 
 READS: Final = ("get", "batch-get", "scan")
 FOUND: Final = "found"  # in ``ext`` of a compare-and-swap that did not swap: the value that it found
+DENIED_SWAP: Final = "did not swap, according to"  # in the explanation of a swap that took effect nevertheless
 UNCOUNTED: Final = 10  # the attempts that are assumed if the library never returned, as when its process was killed
 _MOST: Final = 1_000  # attempts, whatever a file says
 
@@ -69,7 +70,7 @@ class RepeatedWrites:
             ops = [once.origin[at] for at in say.indices([number, reader])]
             shown = "it found its own new value" if ops[0] == ops[1] else f"{say.op(reader)} saw its new value"
             return ops, (
-                f"{say.op(number)} did not swap, according to {self._library}, but {shown}. The library had sent it "
+                f"{say.op(number)} {DENIED_SWAP} {self._library}, but {shown}. The library had sent it "
                 "more than once, and reported only the last answer."
             )
 

@@ -34,6 +34,7 @@ _PANIC_OF_ROLLBACK: Final = re.compile(
     rf"{_PANIC}: Write .* lock_type: (?:Put|Delete|Lock),.*location\W+src/storage/txn/actions/check_txn_status\.rs:"
 )
 _RETRIES: Final = 3  # so many equal requests are a loop
+_QUIET: Final = 20  # after so many requests without a question about the status, client-go takes it from its cache
 _DECIDED: Final = ("committed", "rolled-back")  # client-go caches these answers
 
 
@@ -110,12 +111,12 @@ class _Wait(NamedTuple):
     """The pessimistic lock that a stuck call meets again and again, and the requests about the lock's transaction.
 
     Attributes:
-        statuses: all answers about the state of that transaction, the latest last.
+        status: the last answer about the state of that transaction. client-go has long stopped asking.
         since: the requests about it since the store granted the lock.
     """
 
     lock: MetLock
-    statuses: list[Exchange]
+    status: Exchange
     since: list[Exchange]
 
 
@@ -137,7 +138,10 @@ def _wait_of(case: _Case) -> _Wait | None:
     since = [each for each in of_owner if each.last > granted[-1]]
     if any(_should_remove(each, lock) for each in since):
         return None  # the store has kept the lock, which is another bug
-    return _Wait(lock, [each for each in of_owner if each.request == "status"], since)
+    statuses = [each for each in of_owner if each.request == "status"]
+    if not statuses or loop.last - statuses[-1].last < _QUIET:
+        return None
+    return _Wait(lock, statuses[-1], since)
 
 
 def _should_remove(exchange: Exchange, lock: MetLock) -> bool:
@@ -149,20 +153,19 @@ def _should_remove(exchange: Exchange, lock: MetLock) -> bool:
 def _resolves_only_async_keys(case: _Case) -> bool:
     """Return whether each retry resolves the keys of an async commit, among which the locked key is not."""
     wait = _wait_of(case)
-    if wait is None or not wait.statuses:
+    if wait is None:
         return False
-    status = wait.statuses[-1]
     resolves = any(each.request == "resolve" and each.times >= _RETRIES for each in wait.since)
-    return status.answer == "async" and wait.lock.key not in status.listed and resolves
+    return wait.status.answer == "async" and wait.lock.key not in wait.status.listed and resolves
 
 
 def _trusts_cached_status(case: _Case) -> bool:
     """Return whether the lock names itself as primary, client-go knows the transaction's end, and does nothing."""
     wait = _wait_of(case)
-    if wait is None or not wait.statuses:
+    if wait is None:
         return False
-    is_idle = all(each.times < _RETRIES or each.last <= wait.statuses[-1].last for each in wait.since)
-    return wait.lock.key == wait.lock.primary and wait.statuses[-1].answer in _DECIDED and is_idle
+    is_idle = all(each.times < _RETRIES or each.last <= wait.status.last for each in wait.since)
+    return wait.lock.key == wait.lock.primary and wait.status.answer in _DECIDED and is_idle
 
 
 # Wrong answers.

@@ -12,10 +12,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from quorumquake.checkers.register.raw import DENIED_SWAP, FOUND, READS
 from quorumquake.checkers.shipped.catalogue import ShippedFinding, shipped_findings
 from quorumquake.harness.core.known import Recognition, contains
-from quorumquake.harness.core.op import ATTEMPTS, CLIENT_SAID, COMMIT_DEADLINE_US, Op, transactions_in
+from quorumquake.harness.core.op import ATTEMPTS, CLIENT_SAID, COMMIT_DEADLINE_US, FAIL, OK, Op, transactions_in
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 
@@ -48,14 +50,22 @@ class RunRecord:
 
     @cached_property
     def resent_keys(self) -> set[object]:
-        """The raw keys of which a write took several requests that may have taken effect."""
-        counted = (op for op in self.history.ops() if op.ext and op.ext.get(ATTEMPTS))
-        attempts = ((self.invocation(op).value, (op.ext or {})[ATTEMPTS]) for op in counted)
-        return {pair[0] for pairs, counts in attempts for pair, times in zip(pairs, counts, strict=False) if times > 1}
+        """The raw keys with a write that took several requests, and with none whose requests were not counted."""
+        resent: set[object] = set()
+        uncounted: set[object] = set()
+        for call in self.history.ops(INVOKE_CODE):
+            if call.f not in READS and isinstance(call.value, list):
+                end = self.completion(call.index)
+                keys = [key for key, _ in call.value]
+                counts = (end.ext or {}).get(ATTEMPTS, ())
+                resent.update(key for key, times in zip(keys, counts, strict=False) if times > 1)
+                uncounted.update(keys if not counts and end.type not in (OK, FAIL) else ())
+                resent.update(keys if _was_refused_in_retry(call, end) else ())
+        return resent - uncounted
 
-    def invocation(self, completion: Op) -> Op:
-        """Return the invocation of an operation."""
-        return self.history.op(int(self.history.pair[completion.index]))
+    def completion(self, invoked: int) -> Op:
+        """Return the completion of the operation at this position, or its invocation if it is still open."""
+        return self.history.op(max(int(self.history.pair[invoked]), invoked))
 
 
 def recognise_anomaly(anomaly: Anomaly, record: RunRecord, fixes: Fixes) -> Recognition | None:
@@ -105,9 +115,7 @@ def _lost_manifest_with_power(anomaly: Anomaly, record: RunRecord) -> bool:
 
 def _denied_pipelined_commit_at_deadline(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether each commit that the operation denied was pipelined, and ended with the error of its deadline."""
-    history = record.history
-    completion = history.op(int(history.pair[anomaly.ops[0]]))
-    denied = [notes for notes in transactions_in(completion) if CLIENT_SAID in notes]
+    denied = [notes for notes in transactions_in(record.completion(anomaly.ops[0])) if CLIENT_SAID in notes]
     return bool(denied) and all(
         notes.get("commit") == "pipelined"
         and COMMIT_DEADLINE_US in notes
@@ -117,16 +125,23 @@ def _denied_pipelined_commit_at_deadline(anomaly: Anomaly, record: RunRecord) ->
 
 
 def _resent_raw_write(anomaly: Anomaly, record: RunRecord) -> bool:
-    """Return whether the client has counted several requests for a write of a key that all these operations share.
+    """Return whether the client has counted the repeated requests that explain a denied swap, or the history of a key.
 
     The checker reports this anomaly only if TiKV is linearizable with each such request as a write of its own.
     """
-    history = record.history
+    operations = [(record.history.op(invoked), record.completion(invoked)) for invoked in anomaly.ops]
+    if DENIED_SWAP in anomaly.explanation:
+        return _was_refused_in_retry(*operations[0])
     keys = set(record.resent_keys)
-    for invoked in anomaly.ops:
-        entries = [history.op(at) for at in (invoked, int(history.pair[invoked])) if at >= 0]
-        keys &= {pair[0] for op in entries if isinstance(op.value, list) for pair in op.value}
-    return bool(anomaly.ops and keys)
+    for entries in operations:
+        keys &= {key for op in entries if isinstance(op.value, list) for key, _ in op.value}
+    return bool(operations and keys)
+
+
+def _was_refused_in_retry(call: Op, end: Op) -> bool:
+    """Return whether one request of a swap may have taken effect, and another one then found an unexpected value."""
+    notes = end.ext or {}
+    return FOUND in notes and any(notes.get(ATTEMPTS, ())) and notes[FOUND] != call.value[0][1][0]
 
 
 _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {

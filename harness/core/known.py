@@ -65,12 +65,16 @@ class Recognition(msgspec.Struct, frozen=True):
     @property
     def sentence(self) -> str:
         """One line for users, with the link and the versions."""
+        return self.sentence_on("This")
+
+    def sentence_on(self, subject: str) -> str:
+        """Return ``sentence`` with another subject, such as ``The anomaly false-failure``."""
         bug = f'"{self.title}" ({self.link}), which we saw on {self.versions}'
         if self.relation == "matches":
-            return f"This is the known bug {bug}."
+            return f"{subject} is the known bug {bug}."
         if self.relation == "regression":
-            return f"This counts as new, and may be a regression: it matches {bug}, but that bug has a fix."
-        return f"This counts as new: it resembles {bug}, but the record does not prove the same cause."
+            return f"{subject} counts as new and may be a regression: it matches {bug}, but that bug has a fix."
+        return f"{subject} counts as new: it resembles {bug}, but the record does not prove the same cause."
 
 
 def link_label(link: str) -> str:

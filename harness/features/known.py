@@ -31,7 +31,7 @@ _SECTION: Final = """\
 {% endfor %}"""
 _LABELS: Final = """\
 {% for name, match in labels %}
-<p><b>{{ name }}</b>: {{ match.sentence }}
+<p>{{ match.sentence_on("The anomaly " ~ name) }}
 {% if match.link.startswith("https://") %}<a href="{{ match.link }}">Read the bug report.</a>{% endif %}</p>
 {% endfor %}"""
 _LIBRARIES: Final = {"client-go": "client-go", "client-rust": "client-rust", "tikv-client": "client-rust"}

@@ -51,6 +51,11 @@ def test_the_wheel_adds_one_top_level_package(wheel):
 
 
 @pytest.mark.long
+def test_the_wheel_has_the_shipped_findings(wheel):
+    assert "quorumquake/checkers/shipped/findings.toml" in zipfile.ZipFile(wheel).namelist()
+
+
+@pytest.mark.long
 def test_the_wheel_has_what_the_go_programs_are_built_of(wheel):
     names = zipfile.ZipFile(wheel).namelist()
     assert "quorumquake/cluster/tikv/clients/client_go/program/main.go" in names

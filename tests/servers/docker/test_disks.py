@@ -183,8 +183,12 @@ def test_pd_does_not_survive_a_power_loss_soon_after_a_restart(shell):
     said = until_anomaly(shell, *scenario(shell, "register", 10, fault), "--kv", "1", *SMALL)
     assert "server cannot start from its data" in said
     assert "leveldb: manifest corrupted" in said
+    assert 'is the known bug "no start after a power loss"' in said
     assert "leveldb: manifest corrupted" in shell.newest().report.read_text()
     assert shell.run("check", str(shell.newest().path)).returncode == ExitCode.ANOMALY
+    assert "accepted by --only-new" in " ".join(
+        shell.run("check", str(shell.newest().path), "--only-new").stdout.split()
+    )
 
 
 def test_a_store_that_does_not_sync_loses_acknowledged_writes_in_a_power_loss(shell):

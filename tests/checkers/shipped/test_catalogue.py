@@ -1,0 +1,51 @@
+"""The list of shipped findings, and the versions on which a match is new."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from quorumquake.checkers.anomalies import anomaly_names
+from quorumquake.checkers.shipped.catalogue import shipped_findings
+
+FINDING = shipped_findings()["late-lock-panic"]
+RELEASES = ("v7.5.8", "v8.5.6")
+COMMIT = ("v2.0.8-0.20260901000000-0123456789ab",)
+
+
+@pytest.mark.parametrize(
+    ("fixed_in", "versions", "is_known"),
+    [
+        ((), ["9.9.9"], True),
+        ((), [""], True),
+        (RELEASES, ["8.5.4", "v8.5.5"], True),
+        (RELEASES, ["7.5.7"], True),
+        (RELEASES, ["8.1.2"], True),  # this line never got the fix
+        (RELEASES, ["8.5.6"], False),
+        (RELEASES, ["8.5.10+build"], False),
+        (RELEASES, ["7.5.8"], False),
+        (RELEASES, ["8.5.4", "8.5.6"], False),  # during an upgrade
+        (RELEASES, ["9.0.0-beta.2"], False),
+        (("v9.0.0",), ["9.0.0-beta.2"], False),
+        (RELEASES, ["master"], False),
+        (RELEASES, [""], False),
+        (RELEASES, [], False),
+        (COMMIT, ["2.0.8-0.20260803075849-c3b50791b9fb"], True),
+        (COMMIT, ["2.0.8-0.20260901000000-0123456789ab"], False),
+        (COMMIT, ["2.0.8"], False),
+        (COMMIT, ["2.0.7"], True),
+    ],
+)
+def test_a_match_is_known_only_if_the_version_certainly_lacks_the_fix(fixed_in, versions, is_known):
+    label = replace(FINDING, fixed_in=fixed_in).match(versions)
+    assert label.relation == ("matches" if is_known else "regression")
+    assert ("regression" in label.sentence) != is_known
+
+
+@pytest.mark.parametrize("finding", shipped_findings().values(), ids=shipped_findings())
+def test_an_entry_is_complete(finding):
+    sentence = finding.resemblance().sentence
+    assert all(words in sentence for words in (finding.title, finding.report or finding.section, *finding.seen))
+    assert set(finding.symptom.anomalies if finding.symptom else ()) <= set(anomaly_names())
+    for fix in finding.fixed_in:  # it must be readable as a version
+        assert replace(finding, fixed_in=(fix,)).match(["0.0.0"]).relation == "matches"
