@@ -20,10 +20,10 @@ from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
+from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.run.stored import judge, judge_run, write_report
 from quorumquake.reports.many_runs import RunOutcome, junit
 from quorumquake.reports.statistics import overview
@@ -151,10 +151,11 @@ def test_it_combines_with_a_file_also_over_epochs():
 
 def test_a_planted_stale_read_still_fails(tmp_path):
     scenario = Path(__file__).parents[2] / "scenarios" / "wall-clock-lease.toml"
-    done = quorumquake("run", "--scenario", scenario, "--only-new", "--format", "json", "--out", tmp_path)
-    assert done.returncode == ExitCode.ANOMALY, done.stderr
-    assert read_spec(RunFolder(Path(json.loads(done.stdout)["run"]))).only_new
-    assert "recognised" not in done.stdout
+    spec = read_scenario(scenario, {"only-new": True, "out": str(tmp_path)}).spec
+    finished = run(plan_run(spec))
+    assert (spec.only_new, finished.code) == (True, ExitCode.ANOMALY)
+    assert "stale-read" in finished.results.counts()
+    assert "recognised" not in results_json(finished.results)
 
 
 def stored(out, *, only_new):
@@ -173,6 +174,7 @@ def stored(out, *, only_new):
     return folder
 
 
+@pytest.mark.long
 def test_without_the_option_a_match_is_labelled_and_still_fails(tmp_path):
     folder = stored(tmp_path, only_new=False)
     results, history = judge_run(folder)
