@@ -15,11 +15,13 @@ from rich.table import Table
 from rich.text import Text
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import CRASHES, Finding
 from quorumquake.harness.core.reach import Reach, total_reach
 from quorumquake.harness.core.text import count, escaped, listed, printable
 from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.reports.console import table_row, text_cell
+from quorumquake.reports.findings import ListedFinding, add_finding_lines
 from quorumquake.reports.known import KnownEntry, entries_of, known_labels
 from quorumquake.reports.progress import LiveDisplay
 from quorumquake.reports.reach import missed_words
@@ -46,7 +48,7 @@ _VERDICTS: Final[Mapping[int, str]] = {
 
 
 class RunOutcome(msgspec.Struct):
-    """The result of a run, without its history.
+    """The result of a trial, without its history.
 
     Attributes:
         folder: the run folder; empty if the run did not begin.
@@ -62,6 +64,8 @@ class RunOutcome(msgspec.Struct):
         reach: what the servers did during the run.
         missing: only if this is no run, but the verdict on what a gate requires: what its runs did not reach.
         left_out: the nemeses of ``all`` for which the run had no time.
+        findings: why it is not valid.
+        states: how often a run in memory reached each of ``cluster.sim.states.STATES``.
     """
 
     code: ExitCode
@@ -79,6 +83,8 @@ class RunOutcome(msgspec.Struct):
     reach: Reach | msgspec.UnsetType = msgspec.UNSET
     missing: list[str] | msgspec.UnsetType = msgspec.UNSET
     left_out: list[str] | msgspec.UnsetType = msgspec.UNSET
+    findings: list[Finding] = []
+    states: dict[str, int] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def verdict(self) -> str:
@@ -144,6 +150,11 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
     counts = Counter(name for outcome in outcomes.values() for name in outcome.anomalies)
     if found := [f"{name} in {count(runs, 'run')}" for name, runs in counts.most_common()]:
         page.add(f"found: {listed(found)}")
+    findings = _findings_in(outcomes.values())
+    if any(
+        each.finding.name in CRASHES or each.finding.recognised for each in findings
+    ):  # names do not tell these apart
+        add_finding_lines(page, findings)
     for phrase, runs in Counter(phrase for outcome in outcomes.values() for phrase in outcome.assumed).items():
         page.add(f"in {count(runs, 'valid run')}: {printable(phrase, _TEXT)}")
     interrupted = [outcome for outcome in outcomes.values() if outcome.code == ExitCode.INTERRUPTED]
@@ -157,10 +168,21 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
             page.blank()
             page.add(f"{name}: {outcome.headline}")
             page.add(printable(outcome.summary, _TEXT), indent=2)
+            for sentence in dict.fromkeys(each.recognised.sentence for each in outcome.findings if each.recognised):
+                page.add(sentence, indent=2)
             if outcome.folder:
                 page.verbatim("  report", outcome.report)
     _add_known(page, outcomes)
     return page.text().rstrip("\n")
+
+
+def _findings_in(outcomes: Iterable[RunOutcome]) -> list[ListedFinding]:
+    """Return each distinct finding of these runs, with the number of runs that had it."""
+    groups: dict[tuple[str, ...], list[tuple[Finding, ExitCode]]] = {}
+    for outcome in outcomes:
+        for finding in outcome.findings:
+            groups.setdefault(finding.key, []).append((finding, outcome.code))
+    return [ListedFinding(*group[0], f"in {count(len(group), 'run')}") for group in groups.values()]
 
 
 def known_in(outcomes: Iterable[RunOutcome]) -> list[KnownEntry]:

@@ -7,9 +7,14 @@ import shlex
 import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
+from quorumquake.reports.findings import ListedFinding, add_finding_lines
 from quorumquake.reports.known import KnownEntry
+from quorumquake.reports.search_overview import SearchOverview
 from quorumquake.reports.terminal import Page
 
 
@@ -25,12 +30,15 @@ class RoundsFinding(msgspec.Struct, frozen=True):
 
     Attributes:
         name: the name of the anomaly, or ``failed`` or ``unknown``.
-        summary: the explanation from the first round whose folder was kept.
+        summary: the explanation from one round; if possible, one whose folder was kept.
         rounds: the numbers of the rounds.
-        scenario: the path of the scenario or the program that repeats that first round; empty if there is none.
+        scenario: the path of the scenario or the program that repeats that round; empty if there is none.
         repeat: the command that runs it.
         report: the path of that round's report; empty if there is none.
         folders: the run folders that were kept.
+        signature: tells it from other findings of this name.
+        folder: the folder with the evidence of the explained round or program; empty if there is none.
+        recognised: the bug of docs/findings.md that it matches or resembles.
     """
 
     name: str
@@ -42,6 +50,15 @@ class RoundsFinding(msgspec.Struct, frozen=True):
     repeat: str
     report: str
     folders: list[str]
+    signature: str
+    folder: str
+    recognised: Recognition | None
+
+    def listed(self) -> ListedFinding:
+        """Return it as an entry of the list of findings."""
+        program = self.scenario if self.scenario.endswith(".json") else ""
+        finding = Finding(self.name, self.signature, self.summary, program, recognised=self.recognised)
+        return ListedFinding(finding, self.code, f"in {count(len(self.rounds), 'round')}", self.repeat, self.folder)
 
 
 class RoundsSummary(msgspec.Struct, frozen=True):
@@ -74,13 +91,41 @@ class RoundsSummary(msgspec.Struct, frozen=True):
     interrupted: bool
 
 
-def rounds_text(summary: RoundsSummary) -> str:
-    """Return the verdicts and findings of a search, what it has tested, and the command that continues it."""
-    page = Page()
+def rounds_overview(summary: RoundsSummary) -> SearchOverview:
+    """Return the verdict of a search, its findings including the accepted ones, and what it has tested."""
     verdicts = listed([f"{number:,} {verdict}" for verdict, number in sorted(summary.verdicts.items(), reverse=True)])
     headline = f"{count(summary.rounds, 'round')} in Docker: {verdicts}" if summary.rounds else "No round has ended"
-    page.verdict(f"{headline} (exit code {int(summary.exit_code)})", summary.exit_code)
-    for finding in summary.findings:
+    findings = [each.listed() for each in summary.findings] + [_accepted(each) for each in summary.known if each.covers]
+    facts = {}
+    if total_s := summary.testing_s + summary.overhead_s:
+        share = f"{summary.overhead_s / total_s:.0%}"
+        facts["time"] = f"{length(round(total_s * SECOND))}, of which {share} for starting, stopping and checking"
+        facts["faults"] = ", ".join(f"{times:,} {kind}" for kind, times in summary.faults.items()) or "none"
+        events = [f"{times:,} {row}" for row, times in summary.reached.items()]
+        facts["reached"] = ", ".join([count(summary.states, "state"), *events])
+    if summary.untested:
+        facts["untested"] = ", ".join(summary.untested)
+    known = [_totals(each) for each in summary.known]
+    return SearchOverview(summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known)
+
+
+def _accepted(known: KnownEntry) -> ListedFinding:
+    finding = Finding("accepted", known.name, known.example, recognised=known.shipped or None)
+    return ListedFinding(finding, ExitCode.VALID, f"in {count(known.runs, 'round')}", is_accepted=True)
+
+
+def _totals(known: KnownEntry) -> AcceptedAnomaly:
+    example = Anomaly(known.entry.anomaly, [], known.example, recognition=known.shipped)
+    return AcceptedAnomaly.of(known.entry, known.anomalies, [example] if known.example else [])
+
+
+def rounds_text(summary: RoundsSummary) -> str:
+    """Return the verdicts and findings of a search, what it has tested, and the command that continues it."""
+    overview = rounds_overview(summary)
+    page = Page()
+    page.verdict(f"{overview.headline} (exit code {int(summary.exit_code)})", summary.exit_code)
+    add_finding_lines(page, overview.findings)
+    for finding in sorted(summary.findings, key=lambda each: each.listed().rank):
         page.blank()
         _add_finding(page, finding, summary.verdicts.get("valid", 0))
     page.blank()
@@ -89,29 +134,22 @@ def rounds_text(summary: RoundsSummary) -> str:
             page.entry("known", f"{entry.name}: {entry.words(summary.rounds)}")
         if warning := entry.warning():
             page.entry("warning", warning)
-    if total_s := summary.testing_s + summary.overhead_s:
-        share = f"{summary.overhead_s / total_s:.0%}"
-        page.entry("time", f"{length(round(total_s * SECOND))}, of which {share} for starting, stopping and checking")
-        page.entry("faults", ", ".join(f"{times:,} {kind}" for kind, times in summary.faults.items()) or "none")
-        events = [f"{times:,} {row}" for row, times in summary.reached.items()]
-        page.entry("reached", ", ".join([count(summary.states, "state"), *events]))
-    if summary.untested:
-        page.entry("untested", ", ".join(summary.untested))
+    for name, text in overview.facts.items():
+        page.entry(name, text)
     page.verbatim("continue", f"quorumquake explore --resume {shlex.quote(summary.folder)}")
     return page.text().rstrip("\n")
 
 
 def _add_finding(page: Page, finding: RoundsFinding, valid_rounds: int) -> None:
-    is_single = len(finding.rounds) == 1
     numbers = listed([str(number) for number in finding.rounds])
-    page.add(f"{finding.name}, in {'round' if is_single else 'rounds'} {numbers}")
+    page.add(f"{finding.name}, in {'round' if len(finding.rounds) == 1 else 'rounds'} {numbers}")
     page.add(finding.summary, indent=2)
+    if finding.recognised:
+        page.add(finding.recognised.sentence, indent=2)
     if finding.shared:
-        page.add("This round had, perhaps by chance:" if is_single else "All these rounds had:", indent=2)
+        page.add("All these rounds had this, which is unlikely by chance:", indent=2)
         for each in finding.shared:
             page.add(f"{each.trait} (in {each.valid_rounds} of {count(valid_rounds, 'valid round')})", indent=4)
-    elif valid_rounds:
-        page.add("No option, fault or setting sets this finding apart from the valid rounds.", indent=2)
     if finding.repeat:
         page.verbatim("  repeat", finding.repeat)
     if finding.report:

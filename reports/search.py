@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import shlex
 import time
-from collections.abc import Mapping
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -12,9 +13,12 @@ from rich.text import Text
 
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.text import count, listed, printable
-from quorumquake.reports.many_runs import verdict_of
+from quorumquake.reports.findings import ListedFinding, add_finding_lines
+from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.reports.progress import LiveDisplay
+from quorumquake.reports.search_overview import SearchOverview
 from quorumquake.reports.terminal import Page
 
 _LIVE_EVERY_S: Final = 0.5
@@ -41,6 +45,12 @@ class SearchFinding(msgspec.Struct):
     report: str = ""
     runs: int = 1
 
+    def listed(self) -> ListedFinding:
+        """Return it as an entry of the list of findings."""
+        folder = str(Path(self.report).parent) if self.report else ""
+        where = f"in {count(self.runs, 'run')}"
+        return ListedFinding(Finding(self.name, "", self.summary), self.code, where, self.command, folder)
+
 
 class SearchSummary(msgspec.Struct):
     """What a search has found so far.
@@ -51,6 +61,7 @@ class SearchSummary(msgspec.Struct):
         unknown: how many of them had an unknown outcome.
         reached: in how many runs the cluster reached each state.
         interrupted: whether a signal ended the search.
+        folder: the folder of the search; empty if it could not be made.
     """
 
     workload: str
@@ -62,18 +73,15 @@ class SearchSummary(msgspec.Struct):
     reached: dict[str, int] = {}
     findings: list[SearchFinding] = []
     interrupted: bool = False
+    folder: str = ""
 
-    def add(self, code: ExitCode, operations: int, unknown: int, reached: Mapping[str, int]) -> None:
-        """Add a run to the totals: its verdict, its operations, and those of ``unknown`` outcome.
-
-        Each rare state in ``reached`` counts once; the values are ignored.
-        """
+    def add(self, outcome: RunOutcome) -> None:
+        """Add a run to the totals. Each rare state that it reached counts once."""
         self.runs += 1
-        verdict = verdict_of(code)
-        self.verdicts[verdict] = self.verdicts.get(verdict, 0) + 1
-        self.operations += operations
-        self.unknown += unknown
-        for state in reached:
+        self.verdicts[outcome.verdict] = self.verdicts.get(outcome.verdict, 0) + 1
+        self.operations += int(outcome.measures.get("operations", 0))
+        self.unknown += int(outcome.measures.get("unknown", 0))
+        for state in outcome.states or ():
             self.reached[state] = self.reached.get(state, 0) + 1
 
     def headline(self) -> str:
@@ -89,6 +97,7 @@ class LiveSearch(LiveDisplay):
     def __init__(self, summary: SearchSummary) -> None:
         super().__init__(stays=False)
         self._summary = summary
+        self._earlier = summary.runs
         self._began = time.monotonic()
         self._every = _LIVE_EVERY_S if self._console.is_terminal else _PLAIN_EVERY_S
         self._next = self._began + self._every
@@ -101,7 +110,7 @@ class LiveSearch(LiveDisplay):
             self._show(f"{self._summary.headline()}; {self._speed()}")
 
     def _speed(self) -> str:
-        return f"{self._summary.runs / max(time.monotonic() - self._began, 0.001):.1f} runs a second"
+        return f"{(self._summary.runs - self._earlier) / max(time.monotonic() - self._began, 0.001):.1f} runs a second"
 
     def _table(self) -> Table:
         summary = self._summary
@@ -119,6 +128,7 @@ def search_text(summary: SearchSummary) -> str:
     """Return the findings, and how often the cluster reached each rare state."""
     page = Page()
     page.add(summary.headline(), style="bold red" if summary.findings else "green")
+    add_finding_lines(page, [each.listed() for each in summary.findings])
     for finding in summary.findings:
         page.blank()
         page.add(f"{finding.name}, first in run {finding.number:,}, in {count(finding.runs, 'run')}")
@@ -130,4 +140,17 @@ def search_text(summary: SearchSummary) -> str:
     page.add(f"{summary.unknown:,} of {summary.operations:,} operations had an unknown outcome. Runs that reached:")
     for state, text in STATES.items():
         page.add(f"{summary.reached.get(state, 0):>7,}  {text}", indent=2)
+    if summary.folder:
+        page.verbatim("continue", f"quorumquake explore --resume {shlex.quote(summary.folder)}")
     return page.text().rstrip("\n")
+
+
+def search_overview(summary: SearchSummary, code: ExitCode) -> SearchOverview:
+    """Return what the page and CI systems show of a simulated search that has this exit code."""
+    facts = {
+        "workload": f"{summary.workload}, on the simulated cluster",
+        "operations": f"{summary.operations:,}, of which {summary.unknown:,} had an unknown outcome",
+        "untested": ", ".join(state for state in STATES if state not in summary.reached) or "no rare state",
+    }
+    findings = [each.listed() for each in summary.findings]
+    return SearchOverview(summary.folder, summary.seed, summary.headline(), code, findings, facts)

@@ -8,13 +8,15 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.campaigns.batch import publish, run_all
+from quorumquake.harness.campaigns.batch import publish, run_trials
+from quorumquake.harness.campaigns.fuzz.tally import TRACES
+from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
 from quorumquake.harness.campaigns.past_bug_conditions import CONDITIONS
-from quorumquake.harness.campaigns.past_programs import run_programs
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.campaigns.trial import RunTrial, Trial
 from quorumquake.harness.core.errors import ExitCode, require_names
 from quorumquake.harness.core.planned import PlannedFault
+from quorumquake.harness.core.steps import Trace
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
@@ -38,31 +40,44 @@ def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path |
     files = {file.stem: file for file in sorted([*SCENARIOS.glob("*.toml"), *SCENARIOS.glob("*.json")])}
     require_names("past bug", names, files)
     options = {name: value for name, value in typed.items() if name != "format"}
-    programs = {name: files[name] for name in names or files if files[name].suffix == ".json"}
-    of_runs = {**options, "no-keep-data": True}
-    specs = {name: read_scenario(files[name], of_runs).spec for name in names or files if name not in programs}
+    trials = {name: _trial_of(files[name], options) for name in names or files}
     outcomes: dict[str, RunOutcome] = {}
-    with LiveRuns(len(specs)) as live, processes(simulated=False) as executor:
+    with LiveRuns(len(trials)) as live, processes(simulated=False) as executor:
 
         def on_end(name: str, outcome: RunOutcome) -> None:
-            outcomes[name] = _unknown_without_sequence(name, outcome, specs[name])
+            outcomes[name] = unknown_without_sequence(name, outcome, trials[name])
             live.end(name, outcomes[name])
 
-        run_all(specs, executor, on_end)
-    outcomes = run_programs(programs, options, outcomes)
-    return publish({name: outcomes[name] for name in names or files}, typed.get("format"), junit_file)
+        run_trials(trials, executor, on_end)
+    return publish({name: outcomes[name] for name in trials}, typed.get("format"), junit_file)
 
 
-def _unknown_without_sequence(name: str, outcome: RunOutcome, spec: RunSpec) -> RunOutcome:
-    """Return the outcome, but as unknown if it is valid although the faults did not happen as planned."""
+def _trial_of(file: Path, options: Mapping[str, Any]) -> Trial:
+    if file.suffix == ".json":
+        return ProgramTrial(file, options)
+    return RunTrial(read_scenario(file, {**options, "no-keep-data": True}).spec)
+
+
+def unknown_without_sequence(name: str, outcome: RunOutcome, trial: Trial) -> RunOutcome:
+    """Return the outcome, but as unknown if it is valid although the faults or steps did not happen as planned."""
     if outcome.code != ExitCode.VALID:
         return outcome
-    history = History.load(Path(outcome.folder))
-    writes = [op.time for op in history.ops(OK_CODE) if op.f in ("write", "cas")]
-    if reason := why_incomplete(plan_run(spec).schedule.faults, faults_of(history), name, writes):
-        headline = "Unknown: the sequence did not take place"
-        return msgspec.structs.replace(outcome, code=ExitCode.UNKNOWN, headline=headline, summary=reason)
-    return outcome
+    if isinstance(trial, RunTrial):
+        history = History.load(Path(outcome.folder))
+        writes = [op.time for op in history.ops(OK_CODE) if op.f in ("write", "cas")]
+        reason = why_incomplete(plan_run(trial.spec).schedule.faults, faults_of(history), name, writes)
+    else:
+        traces = msgspec.json.Decoder(Trace).decode_lines((Path(outcome.folder) / TRACES).read_bytes())
+        reason = "" if any(map(_took_place, traces)) else f"A step failed in each repetition; see {TRACES}."
+    if not reason:
+        return outcome
+    headline = "Unknown: the sequence did not take place"
+    return msgspec.structs.replace(outcome, code=ExitCode.UNKNOWN, headline=headline, summary=reason)
+
+
+def _took_place(trace: Trace) -> bool:
+    """Whether each step succeeded, or was refused because its key exists, as a sound store refuses an insert."""
+    return all(each.status == "ok" or each.error.startswith("already exists") for each in trace.outcomes)
 
 
 def why_incomplete(

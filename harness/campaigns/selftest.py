@@ -5,17 +5,17 @@ from __future__ import annotations
 import dataclasses
 import time
 from collections.abc import Sequence
-from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.sim.bugs.bug import Bug
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.batch import each_done
-from quorumquake.harness.campaigns.processes import processes
+from quorumquake.harness.campaigns.loop import each_result
 from quorumquake.harness.campaigns.shrink import shrink, simulate_and_judge
+from quorumquake.harness.campaigns.workers import workers
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import ExitCode, describe, require_names, worst_code
+from quorumquake.harness.core.errors import ExitCode, require_names, worst_code
 from quorumquake.harness.core.text import count
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import Scenario, write_scenario
@@ -41,24 +41,21 @@ def selftest(names: Sequence[str], form: str | None, scenarios: Path | None, tab
     chosen = [name for name in BUGS if name in names or not names]
     rows: dict[str, PlantedBugRow] = {}
     codes = []
-    try:
-        with (
-            processes(simulated=True, patience_s=0) as executor,
-            closing(each_done(find, chosen, executor)) as done,
-        ):
-            for position, future in done:
-                name = chosen[position]
-                rows[name], scenario = future.result()
-                say(f"{len(rows)} of {len(chosen)}: {rows[name].headline()}")
-                if scenarios and scenario:
-                    scenarios.mkdir(parents=True, exist_ok=True)
-                    write_scenario(scenarios / f"{name}.toml", scenario)
-                if table:
-                    write_table(table, rows, list(BUGS))
-    except KeyboardInterrupt as error:
-        text, code = describe(error)
-        say(f"{text} after {len(rows)} of {count(len(chosen), 'bug')}")
-        codes.append(code)
+
+    def on_end(position: int, found: tuple[PlantedBugRow, Scenario | None]) -> None:
+        name = chosen[position]
+        rows[name], scenario = found
+        say(f"{len(rows)} of {len(chosen)}: {rows[name].headline()}")
+        if scenarios and scenario:
+            scenarios.mkdir(parents=True, exist_ok=True)
+            write_scenario(scenarios / f"{name}.toml", scenario)
+        if table:
+            write_table(table, rows, list(BUGS))
+
+    with workers(simulated=True) as pool:
+        if each_result([partial(find, name) for name in chosen], pool, on_end):
+            say(f"interrupted after {len(rows)} of {count(len(chosen), 'bug')}")
+            codes.append(ExitCode.INTERRUPTED)
     ordered = [rows[name] for name in chosen if name in rows]
     show(as_json(ordered) if form == "json" else selftest_text(ordered))
     return worst_code([*codes, *map(_code, ordered)])

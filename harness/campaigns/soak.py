@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Sequence
-from concurrent.futures import Executor
-from contextlib import closing
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from quorumquake.harness.campaigns.batch import each_done
-from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.search import RunSearch, try_run
+from quorumquake.harness.campaigns.loop import Counted, Limits, Source, carry_out
+from quorumquake.harness.campaigns.simulated.draw import RunSearch
+from quorumquake.harness.campaigns.trial import SimulatedTrial
+from quorumquake.harness.campaigns.workers import Worker, workers
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import ExitCode, UsageError, describe, worst_code
+from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import read_regular, write_whole
@@ -24,12 +22,13 @@ from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.console import as_json, say, show
+from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.workloads.parts.registry import WORKLOADS
 
-_SAVE_EVERY: Final = 100  # runs
+_SAY_EVERY: Final = 100  # runs
 
 
-class Tally(msgspec.Struct):
+class CommitTally(msgspec.Struct):
     """The totals and findings of all soak runs on one git commit.
 
     Attributes:
@@ -49,50 +48,65 @@ def soak(runs: int, file: Path | None, form: str | None) -> ExitCode:
     Raises:
         UsageError: the file is not a tally.
     """
-    tallies = _read(file)
-    tally = tallies.setdefault(_commit(), Tally())
-    first = sum(each.runs for each in tallies.values())  # so that no run is repeated
-    searches = _searches()
-    codes = [ExitCode.VALID]
-    with processes(simulated=True, patience_s=0) as executor:
-        for begin in range(first, first + runs, _SAVE_EVERY):
-            numbers = range(begin, min(begin + _SAVE_EVERY, first + runs))
-            codes += _carry_out([_draw(searches, number) for number in numbers], executor, tally)
-            if file:
-                write_whole(file, msgspec.json.format(msgspec.json.encode(tallies)) + b"\n")
-            say(f"{count(tally.runs, 'run')} of this commit, {len(tally.findings)} with an anomaly or an error")
-            if ExitCode.INTERRUPTED in codes:
-                break
-    total = sum(each.runs for each in tallies.values())
-    show(as_json(tallies) if form == "json" else f"{count(tally.runs, 'run')} of this commit, {total:,} of all commits")
-    return worst_code(codes)
+    source = _SoakRuns(file)
+    with workers(simulated=True) as pool:
+        if carry_out(source, pool, Limits(trials=runs)):
+            say("interrupted")
+            source.codes.append(ExitCode.INTERRUPTED)
+    source.say_progress()
+    total = sum(each.runs for each in source.tallies.values())
+    text = f"{count(source.tally.runs, 'run')} of this commit, {total:,} of all commits"
+    show(as_json(source.tallies) if form == "json" else text)
+    return worst_code(source.codes)
 
 
-def _carry_out(specs: Sequence[RunSpec], executor: Executor, tally: Tally) -> list[ExitCode]:
-    """Carry out runs, add them to the tally and print findings. Return the exit codes of findings and interruption."""
-    codes = []
-    try:
-        with closing(each_done(try_run, specs, executor)) as done:
-            for _, future in done:
-                trial = future.result()
-                tally.runs += 1
-                tally.operations += trial.operations
-                if trial.is_finding:
-                    codes.append(trial.code)
-                    tally.findings.append(trial.spec.command_line())
-                    say(f"{trial.found}: {trial.summary}\n  repeat: {trial.spec.command_line()}")
-    except KeyboardInterrupt as error:
-        text, code = describe(error)
-        say(text)
-        codes.append(code)
-    return codes
+class _SoakRuns(Source[RunOutcome]):
+    """Draws the runs that follow those of all commits in a file, so that no run is repeated."""
+
+    in_order = True
+
+    def __init__(self, file: Path | None) -> None:
+        self._file = file
+        self.tallies = _read(file)
+        self.tally = self.tallies.setdefault(_commit(), CommitTally())
+        self.codes = [ExitCode.VALID]
+        self._first = self._next = sum(each.runs for each in self.tallies.values())
+        self._searches = _searches()
+
+    def draw(self, worker: Worker) -> SimulatedTrial:
+        del worker
+        self._next += 1
+        return SimulatedTrial(_draw(self._searches, self._next - 1))
+
+    def record(self, place: int, outcome: RunOutcome, worker: Worker) -> Counted:
+        del worker
+        if place and place % _SAY_EVERY == 0:
+            self.say_progress()
+        self.tally.runs += 1
+        self.tally.operations += int(outcome.measures.get("operations", 0))
+        if not outcome.findings:
+            return Counted.ENDED
+        command = _draw(self._searches, self._first + place).command_line()
+        self.codes.append(outcome.code)
+        self.tally.findings.append(command)
+        say(f"{outcome.findings[0].name}: {outcome.summary}\n  repeat: {command}")
+        return Counted.FOUND
+
+    def save(self) -> None:
+        if self._file:
+            write_whole(self._file, msgspec.json.format(msgspec.json.encode(self.tallies)) + b"\n")
+
+    def say_progress(self) -> None:
+        """Print the numbers of this commit."""
+        tally = self.tally
+        say(f"{count(tally.runs, 'run')} of this commit, {len(tally.findings)} with an anomaly or an error")
 
 
-def _read(file: Path | None) -> dict[str, Tally]:
+def _read(file: Path | None) -> dict[str, CommitTally]:
     if file is None or not file.exists():
         return {}
     try:
-        return msgspec.json.decode(read_regular(file), type=dict[str, Tally])
+        return msgspec.json.decode(read_regular(file), type=dict[str, CommitTally])
     except (OSError, msgspec.DecodeError) as error:
         raise UsageError(f"{file} has no tally of runs: {error}") from None
 
@@ -110,7 +124,7 @@ def _searches() -> list[RunSearch]:
     """Return a search, which draws runs, for each workload that the simulated cluster supports."""
     cluster = make_cluster(make_spec("bank"))
     possible = [name for name, workload in WORKLOADS.items() if not why_unsupported(workload, cluster)]
-    return [RunSearch(make_spec(name, nemesis=ALL, seed=0), frozenset()) for name in possible]
+    return [RunSearch(make_spec(name, nemesis=ALL, seed=0), frozenset(), set(), []) for name in possible]
 
 
 def _draw(searches: list[RunSearch], number: int) -> RunSpec:

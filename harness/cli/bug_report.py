@@ -2,24 +2,34 @@
 
 from __future__ import annotations
 
+import contextlib
+import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.checkers.run.server_exits import CRASH
 from quorumquake.cluster.tikv.feed_panics import feed_panic_notes
+from quorumquake.harness.campaigns.folders import open_anomalies
+from quorumquake.harness.campaigns.fuzz.tally import read_result
+from quorumquake.harness.campaigns.tally import RUNS_IN_MEMORY, kind_of_search, search_folder_at
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
+from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, read_if_sound, write_whole
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.reports.bug_report.archive import ARCHIVE, pack_run
 from quorumquake.reports.bug_report.clean_copy import SHRUNK_SCENARIO, CleanCopy
 from quorumquake.reports.bug_report.facts import issue_facts
-from quorumquake.reports.bug_report.markdown import issue_text
-from quorumquake.reports.bug_report.trackers import TIKV, tracker_of
+from quorumquake.reports.bug_report.markdown import IssueFacts, issue_text
+from quorumquake.reports.bug_report.program import program_facts, program_tracker
+from quorumquake.reports.bug_report.trackers import TIKV, Tracker, tracker_of
 from quorumquake.reports.console import say, show
 from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
 from quorumquake.reports.run_facts import store_versions
@@ -28,41 +38,101 @@ from quorumquake.reports.story.model import Story
 from quorumquake.reports.wording import leading_anomaly
 
 ISSUE: Final = "bug-report.md"
+_NOT_REAL: Final = "a bug report is for a run on a real TiKV, not on the simulation, SQL or a service"
 
 
 def write_bug_report(target: str, out: Path | None, *, with_cluster_details: bool) -> ExitCode:
-    """Write the bug report of the run ``target`` into ``out`` or its own folder, and print the two paths.
+    """Write the bug report of a run, or one for each finding of a search, and print the paths of the files.
+
+    The files go into ``out``, or else into the folder of the run or the finding.
 
     Raises:
-        UsageError: the run has no finding on a real TiKV.
+        UsageError: there is no finding on a real TiKV.
         EnvironmentFailure: the files cannot be written.
     """
-    source = RunFolder.open(Path(target))
+    search = search_folder_at(Path(target))
+    folders = _folders_of_findings(search, Path(target)) if search else [RunFolder.open(Path(target)).path]
+    hid_cluster = False
+    for number, folder in enumerate(folders, start=1):
+        place = folder if out is None else out if len(folders) == 1 else out / f"finding-{number}"
+        report = _report_programs if search_folder_at(folder) else _report_run
+        try:
+            advice, hides_cluster = report(folder, place, with_cluster_details=with_cluster_details)
+        except OSError as error:
+            raise EnvironmentFailure(f"cannot write to {place}: {error.strerror}; choose a folder with --out") from None
+        hid_cluster |= hides_cluster
+        show(f"{place / ISSUE}\n{place / ARCHIVE}")
+        sys.stdout.flush()  # the advice belongs below its files
+        for sentence in advice:
+            say(sentence)
+    if hid_cluster:
+        say("your cluster's logs, settings and bounds of regions are left out; --with-cluster-details adds them")
+    say("nothing was sent. Read both files before you publish them: they have the names and addresses of the servers")
+    return ExitCode.VALID
+
+
+def _folders_of_findings(search: Path, target: Path) -> list[Path]:
+    """Return the folder with the evidence for each anomaly of a search. Raises UsageError if there is none."""
+    if kind_of_search(search) == RUNS_IN_MEMORY:
+        raise UsageError(_NOT_REAL)
+    if not (findings := open_anomalies(search, target)):
+        raise UsageError(f"{target} has no anomaly to report")
+    kept = [each for each in findings if each.folder and Path(each.folder).is_dir()]
+    if not kept:
+        raise UsageError(f"{search} no longer has the folders of its findings")
+    for each in findings:
+        if each not in kept:
+            say(f"no report on {printable(each.title)}: its folder is missing")
+    return list(dict.fromkeys(Path(each.folder) for each in kept))
+
+
+@contextlib.contextmanager
+def _clean_copy(source: RunFolder, out: Path, *, hides_cluster: bool) -> Iterator[CleanCopy]:
+    out.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix=".bug-report-", dir=out) as scratch:
+        yield CleanCopy(source, Path(scratch, source.path.resolve().name), hides_cluster=hides_cluster)
+
+
+def _report_programs(folder: Path, out: Path, *, with_cluster_details: bool) -> tuple[list[str], bool]:
+    """Report the finding of ``fuzz`` in this folder, or in the folder of ``fuzz`` itself the crashes without one."""
+    source = search_folder_at(folder) or folder
+    result = read_result(source)
+    finding = next((each for each in result.findings if Path(each.folder) == folder), None)
+    if finding is None and not result.loose_crashes():
+        raise UsageError(f"{folder} is not the folder of a finding of fuzz")
+    hides_cluster = not parse_cluster(result.cluster).owned and not with_cluster_details
+    tracker = program_tracker(result, finding)
+    with _clean_copy(RunFolder(source), out, hides_cluster=hides_cluster) as copy:
+        copy.fill_from_fuzz(folder.name if finding else "")
+        _write_files(copy, program_facts(result, finding, hides_cluster=hides_cluster), None, tracker, out)
+    return [tracker.advice(), *_known_advice(finding.recognised if finding else None)], hides_cluster
+
+
+def _known_advice(recognised: Recognition | None) -> list[str]:
+    return [recognised.sentence] if recognised else []
+
+
+def _write_files(copy: CleanCopy, facts: IssueFacts, story: Story | None, tracker: Tracker, out: Path) -> None:
+    packed = pack_run(copy.folder.path, copy.names)
+    write_whole(out / ARCHIVE, packed.content)
+    write_whole(out / ISSUE, issue_text(facts, story, packed, copy.left_out, tracker.headings).encode())
+
+
+def _report_run(folder: Path, out: Path, *, with_cluster_details: bool) -> tuple[list[str], bool]:
+    """Report a run. Return advice on where to file the report, and whether it hides the cluster's details."""
+    source = RunFolder(folder)
     spec = read_spec(source)
     results = read_results(source)
     if not spec.uses_library:
-        raise UsageError("a bug report is for a run on a real TiKV, not on the simulation, SQL or a service")
+        raise UsageError(_NOT_REAL)
     if results.stage != "judged":
         raise UsageError(f"the run {source.path} has no verdict; use `quorumquake check {source.path}` first")
     if not results.anomalies():
         raise UsageError("the run has no anomaly to report")
-    out = out or source.path
     hides_cluster = not spec.cluster_choice.owned and not with_cluster_details
-    try:
-        out.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(prefix=".bug-report-", dir=out) as scratch:
-            copy = CleanCopy(source, Path(scratch, source.path.name), hides_cluster=hides_cluster)
-            copy.fill(invalid_epochs(results)[:REPORTED])
-            advice = _write_from_copy(copy, spec, out, results, _description(source))
-    except OSError as error:
-        raise EnvironmentFailure(f"cannot write to {out}: {error.strerror}; choose a folder with --out") from None
-    show(f"{out / ISSUE}\n{out / ARCHIVE}")
-    for sentence in advice:
-        say(sentence)
-    if hides_cluster:
-        say("your cluster's logs, settings and bounds of regions are left out; --with-cluster-details adds them")
-    say("nothing was sent. Read both files before you publish them: they have the names and addresses of the servers")
-    return ExitCode.VALID
+    with _clean_copy(source, out, hides_cluster=hides_cluster) as copy:
+        copy.fill(invalid_epochs(results)[:REPORTED])
+        return _write_from_copy(copy, spec, out, results, _description(source)), hides_cluster
 
 
 def _description(folder: RunFolder) -> dict[str, Any]:
@@ -83,12 +153,14 @@ def _write_from_copy(copy: CleanCopy, spec: RunSpec, out: Path, whole: Results, 
     facts = issue_facts(copy, results, results.anomalies()[position])
     if facts.shrunk:
         copy.add(SHRUNK_SCENARIO, facts.shrunk.scenario)
-    packed = pack_run(copy.folder.path, copy.names)
-    write_whole(out / ARCHIVE, packed.content)
-    write_whole(out / ISSUE, issue_text(facts, story, packed, copy.left_out, tracker.headings).encode())
+    _write_files(copy, facts, story, tracker, out)
     may_be_known = spec.change_feed and anomaly.name == CRASH and tracker.project == TIKV.project
     known = feed_panic_notes(store_versions(cluster.get("stores"))) if may_be_known else []
-    return [tracker.advice(), *(f"compare the panic first: {note}" for note in known)]
+    return [
+        tracker.advice(),
+        *_known_advice(anomaly.recognised),
+        *(f"compare the panic first: {note}" for note in known),
+    ]
 
 
 def _report_copy(copy: CleanCopy, spec: RunSpec, results: Results) -> Story | None:

@@ -13,8 +13,10 @@ from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.batch import announce_notes, run_many
+from quorumquake.harness.campaigns.folders import drafted_entries, open_anomalies, write_search_report
 from quorumquake.harness.campaigns.real_shrink.command import shrink_real_run
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
+from quorumquake.harness.campaigns.tally import search_folder_at
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.memory_estimate import forecast
 from quorumquake.harness.check.parts import Checked, history_of
@@ -239,8 +241,13 @@ def _run_and_print(plan: Plan, output_format: str | None) -> Finished:
 
 
 def report(target: str, typed: dict[str, Any]) -> ExitCode:
-    """Write the report of a run or of a history file, or the index of a folder with runs, and print its path."""
+    """Write the report of a run, a search or a history file, or the index of a folder with runs; print its path."""
     path = Path(target)
+    if search := search_folder_at(path):
+        if typed:
+            raise UsageError(f"--{next(iter(typed))} is for one run or history, and {path} has a search")
+        show(str(write_search_report(search)))
+        return ExitCode.VALID
     epoch = EpochFolder.at(path)
     is_bare = is_bare_history(path) or epoch is not None
     runs = list(find_runs(path)) if path.is_dir() and not is_bare and not in_run_folder(path) else []
@@ -318,16 +325,20 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
 
 
 def known(target: str) -> ExitCode:
-    """Print a draft entry for ``--known`` for each anomaly of the run ``target`` that is not yet accepted."""
-    folder = RunFolder.open(Path(target))
-    results = read_results(folder)
-    if results.stage != "judged":
-        raise UsageError(f"the run {folder.path} was not checked; use `quorumquake check {folder.path}` first")
-    if entries := draft_entries(results):
+    """Print a draft entry for ``--known`` for each anomaly of a run or a search that is not yet accepted."""
+    if search := search_folder_at(Path(target)):
+        entries = drafted_entries(open_anomalies(search, Path(target)))
+    else:
+        folder = RunFolder.open(Path(target))
+        results = read_results(folder)
+        if results.stage != "judged":
+            raise UsageError(f"the run {folder.path} was not checked; use `quorumquake check {folder.path}` first")
+        entries = draft_entries(results)
+    if entries:
         show(entries.rstrip("\n"))
         say("add these entries to the file for --known; each needs the link to a bug report, and a date")
     else:
-        say("the run has no anomaly that needs an entry")
+        say(f"the {'search' if search else 'run'} has no anomaly that needs an entry")
     return ExitCode.VALID
 
 

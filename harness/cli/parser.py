@@ -17,7 +17,9 @@ from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, M
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.command_options import (
     CHECK,
+    DRAWN_IN_SIMULATION,
     EXPLORE,
+    FIXED_IN_SIMULATION,
     FUZZ,
     GUARANTEES,
     HISTORY,
@@ -45,9 +47,8 @@ from quorumquake.harness.config.options import (
 )
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
-_DRAWN: Final = ("locks", "commit", "read-from", "staleness", "concurrency", "nodes", "latency")
-# The options of a run that `explore` takes; it varies the others, and those of _DRAWN that are not given.
-VARIED: Final = ("nemesis", *_DRAWN, "change-feed", "bug", "workload-opt", "seed", "out")
+# The options of a run that `explore` takes; it varies the others, and some of these if they are not given.
+VARIED: Final = (*FIXED_IN_SIMULATION, "seed", "out")
 DEFAULT_NAME: Final = "default"  # the name of a kept cluster, unless the user gives one
 
 _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
@@ -55,7 +56,11 @@ _DOCTOR_CLUSTER: Final = {
     "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
 }
 _REAL_CLUSTER: Final = {
-    "cluster": replace(RUN["cluster"], help="The cluster: in Docker, or running at pd://. [default: docker]")
+    "cluster": replace(
+        RUN["cluster"],
+        type=RUN["cluster"].type._replace(metavar="docker[:NAME]|pd://HOST:PORT"),
+        help="The cluster: in Docker, or running at pd://. [default: docker]",
+    )
 }
 _CONFIG = path_option("--config", "TOML file with options.")
 _JUNIT = path_option("--junit", "Write the outcomes as JUnit XML.", Group.OUTPUT)
@@ -138,7 +143,8 @@ def run(**given: Any) -> ExitCode:
 @cli.command(cls=GroupedCommand)
 @click.argument("workload", required=False)
 @takes(
-    {name: RUN[name].with_default("drawn for each run") if name in _DRAWN else RUN[name] for name in VARIED},
+    {name: RUN[name] for name in VARIED},
+    {name: RUN[name].with_default("drawn for each run") for name in DRAWN_IN_SIMULATION},
     {"nemesis": RUN["nemesis"].with_default("all; in Docker also most others that TiKV promises to survive")},
     {"cluster": replace(RUN["cluster"], type=choice(SIMULATED, NEW_IN_DOCKER), help="The cluster to search on.")},
     {name: replace(option, needs=DOCKER) for name, option in ONLY_IN_ROUNDS.items()},
@@ -147,7 +153,8 @@ def run(**given: Any) -> ExitCode:
     {"concurrency": RUN["concurrency"].with_default("drawn for each run; in Docker as in a deep run")},
     EXPLORE,
 )
-def explore(workload: str | None, typed: dict[str, Any]) -> ExitCode:
+@_JUNIT
+def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Search for faults and timings that break a promise.
 
     Runs WORKLOAD many times on the simulated cluster, each time with other faults, options and timing. Options that you
@@ -156,13 +163,16 @@ def explore(workload: str | None, typed: dict[str, Any]) -> ExitCode:
     With --cluster docker it searches a release of TiKV in rounds. Each round is a deep run on a new cluster, and also
     draws the settings of the stores, and a workload unless you name one.
     """
-    if typed.pop("cluster", NEW_IN_DOCKER if typed.get("resume") else SIMULATED) == NEW_IN_DOCKER:
-        return _load("campaigns.rounds.command").explore_in_docker(workload, typed)
-    if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "resume") if name in typed]:
+    cluster = typed.pop("cluster", None)
+    if folder := typed.get("resume"):
+        cluster = _load("campaigns.tally").cluster_to_continue(Path(folder), cluster)
+    if cluster == NEW_IN_DOCKER:
+        return _load("campaigns.rounds.command").explore_in_docker(workload, typed, junit)
+    if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time") if name in typed]:
         raise UsageError(f"--{idle[0]} needs {DOCKER}")
-    if workload is None:
+    if workload is None and not folder:
         raise UsageError(f"name a WORKLOAD, or search a real TiKV with {DOCKER}")
-    return _load("campaigns.explore").explore(workload, typed)
+    return _load("campaigns.simulated.command").explore(workload, typed, junit)
 
 
 @cli.command(cls=GroupedCommand)
@@ -176,7 +186,7 @@ def explore(workload: str | None, typed: dict[str, Any]) -> ExitCode:
         ),
         "client-anomalies": replace(RUN["client-anomalies"], help="Verdict if client-go gave a wrong answer."),
     },
-    {name: RUN[name] for name in ("seed", "known", "out")},
+    {name: RUN[name] for name in ("seed", "known", "only-new", "out")},
     ACCESS,
     SERVERS,
     FUZZ,
@@ -320,7 +330,7 @@ def convert(**options: Any) -> ExitCode:
 def report(**options: Any) -> ExitCode:
     """Write the HTML report of a run or history, and print its path.
 
-    A folder that contains run folders gets an index of them.
+    It also takes the folder of explore or fuzz. Any other folder that contains run folders gets an index of them.
     """
     return _load("cli.commands").report(**options)
 
@@ -346,7 +356,8 @@ def replay(**options: Any) -> ExitCode:
 def known(**options: Any) -> ExitCode:
     """Draft the entries for --known from a run.
 
-    Prints an entry for each anomaly. Add the link to the bug report and the date until which you accept it.
+    Prints an entry for each anomaly. Add the link to the bug report and the date until which you accept it. RUN may
+    also be the folder of explore or fuzz.
     """
     return _load("cli.commands").known(**options)
 
@@ -376,7 +387,8 @@ def shrink(**given: Any) -> ExitCode:
 def bug_report(**given: Any) -> ExitCode:
     """Write an issue for TiKV about a run's finding.
 
-    Writes a text in Markdown and an archive, both without private keys and passwords. It sends nothing.
+    Writes a text in Markdown and an archive, both without private keys and passwords. It sends nothing. RUN may also be
+    the folder of explore or fuzz; each of its anomalies then gets a report.
     """
     return _load("cli.bug_report").write_bug_report(**given)
 

@@ -103,7 +103,7 @@ class ExploreOptions(Output):
     round_time_s: float | None = docker_option(
         None, DURATION, "Length of each round in Docker. [default: four times its overhead, at least 90s]", off=None
     )
-    resume: str = docker_option("", text("DIR"), "Continue the search in Docker that has this folder.", off="")
+    resume: str = option("", text("DIR"), "Continue the search that has this folder.")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -126,6 +126,7 @@ class FuzzOptions(Output):
     vouched: tuple[str, ...] = load_option(
         "none", NAMES, "Kinds of steps that a nightly TiKV has, although its version does not say so.", name="with"
     )
+    resume: str = option("", text("DIR"), "Continue the search that has this folder.")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -141,17 +142,27 @@ ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
 # The options of a run that `explore` takes only in Docker, and all that a user can fix for the rounds there.
 ONLY_IN_ROUNDS: Final = {
-    name: RUN[name] for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "no-keep-data")
+    name: RUN[name] for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data")
 } | SERVERS
 FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
     name: RUN[name]
     for name in ("nemesis", "locks", "commit", "read-from", "staleness", "change-feed", "concurrency", "workload-opt")
+}
+DRAWN_IN_SIMULATION: Final = ("locks", "commit", "read-from", "staleness", "concurrency", "nodes", "latency")
+FIXED_IN_SIMULATION: Final = {
+    name: RUN[name] for name in ("nemesis", *DRAWN_IN_SIMULATION, "change-feed", "bug", "workload-opt")
 }
 SHRINK: Final = options_of(ShrinkOptions)
 ONLY_FOR_REAL_RUNS: Final = (
     SHRINK | CLIENT | {name: each.with_default("as in the run") for name, each in SERVERS.items()}
 )
 FUZZ: Final = options_of(FuzzOptions)
+# What a continued search for programs keeps. The paths of certificates stay out of its folder.
+FIXED_IN_FUZZ: Final = {
+    **{name: RUN[name] for name in ("cluster", "keyspace", "concurrency", "client-anomalies", "known", "only-new")},
+    **{name: FUZZ[name] for name in ("with", "without")},
+    **SERVERS,
+}
 TEST_DRIVER: Final = options_of(DriverTestOptions)
 CHECK: Final = options_of(CheckOptions)
 HISTORY: Final = options_of(HistoryOptions)

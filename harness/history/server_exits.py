@@ -9,6 +9,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.core.finding import panic_signature
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import read_json
@@ -157,16 +158,10 @@ class ServerExit(msgspec.Struct):
     @property
     def likeness(self) -> tuple[object, ...]:
         """A key for grouping equal failures. It ignores the node, and times and other numbers in the message."""
-        message, _, place = without_numbers(self.cause_line).partition(" [location=")
-        return (
-            self.cause,
-            self.exit_code,
-            self.out_of_memory,
-            self.failed_starts > 0,
-            self.recovered,
-            message[:_ALIKE],
-            place,
-        )
+        is_crash = self.cause == "crash"
+        message = panic_signature(self.cause_line) if is_crash else without_numbers(self.cause_line)[:_ALIKE]
+        code = None if is_crash and message else self.exit_code
+        return self.cause, code, self.out_of_memory, self.failed_starts > 0, self.recovered, message
 
     @property
     def names_damage(self) -> bool:

@@ -64,8 +64,8 @@ class CleanCopy:
         for epoch in (EpochFolder(source, number) for number in epochs):
             self._copy(self._clean_json_lines, epoch.history, epoch.compressed)
             self._copy(self._clean_json, epoch.results)
-            self._copy(_copy_trace, epoch.path / REQUESTS)
-        self._copy(_copy_trace, source.requests)
+            self._copy(_copy_unchanged, epoch.path / REQUESTS)
+        self._copy(_copy_unchanged, source.requests)
         if not self.hides_cluster:
             self._copy(self._clean_json, source.reach)
             self._copy(self._clean_json_lines, source.feed)
@@ -74,6 +74,15 @@ class CleanCopy:
             self.left_out["other epochs"] = "only the first ones with an anomaly are included"
         if source.data.is_dir():
             self.left_out["data/"] = "the stores' files stay with the reporter"
+
+    def fill_from_fuzz(self, finding: str) -> None:
+        """Copy the files of a folder of ``fuzz``: those of the finding in this subfolder, if any, and the logs."""
+        source = self._source.path
+        if finding:
+            self._copy(self._clean_json, source / finding / "program.json")
+            self._copy(_copy_unchanged, source / finding / "main.go")
+        if not self.hides_cluster:
+            self._copy(_clean_log, *sorted(source.glob("logs*/*.log")), source / "client.log")
 
     def add(self, name: str, text: str) -> None:
         """Add a small file that the run folder does not have."""
@@ -178,7 +187,7 @@ def _clean_shrunk(path: Path, out: BinaryIO) -> None:
     _write_indented(content, out)
 
 
-def _copy_trace(path: Path, out: BinaryIO) -> None:
-    """Copy a trace of requests as it is: it has only the run's own keys, and no values."""
+def _copy_unchanged(path: Path, out: BinaryIO) -> None:
+    """Copy a trace of requests, or the source of a program. They have only the harness's own keys and values."""
     with open_regular(path) as file:
         shutil.copyfileobj(file, out)

@@ -17,7 +17,7 @@ from quorumquake.reports.run_facts import applied_command, run_facts
 from quorumquake.reports.wording import anomaly_counts, describe_anomaly, headline
 
 
-class _Servers(msgspec.Struct):
+class Servers(msgspec.Struct):
     """The part of a cluster's description that a bug report quotes. Older runs have only some of it."""
 
     git_hashes: dict[str, list[str]] = {}
@@ -29,7 +29,7 @@ class _Servers(msgspec.Struct):
 
 
 class _Described(msgspec.Struct):
-    description: _Servers = msgspec.field(default_factory=_Servers)
+    description: Servers = msgspec.field(default_factory=Servers)
     versions: dict[str, str] = {}
 
 
@@ -43,22 +43,24 @@ def issue_facts(copy: CleanCopy, results: Results, anomaly: Anomaly) -> IssueFac
     machine = servers.machine or {"servers": "not recorded"}
     counts = [f"{each.checker}: {anomaly_counts(each.counts)}" for each in results.verdicts if each.counts]
     return IssueFacts(
-        versions=_named_lines(header | commits),
-        machine=_named_lines(machine | {"clients": described.versions.get("platform", "not recorded")}),
+        versions=named_lines(header | commits),
+        machine=named_lines(machine | {"clients": described.versions.get("platform", "not recorded")}),
         command=applied_command(read_if_sound(folder.spec, dict[str, Any]) or {}),
-        settings=[] if copy.hides_cluster else _setting_lines(servers),
+        settings=[] if copy.hides_cluster else setting_lines(servers),
         shrunk=read_if_sound(folder.path / SHRUNK, ShrinkResult),
-        expected=_expectation(results, anomaly),
+        expected=expectation(results, anomaly),
         verdict=[headline(results), *counts, anomaly.explanation],
         hides_cluster=copy.hides_cluster,
     )
 
 
-def _named_lines(facts: dict[str, str]) -> list[str]:
+def named_lines(facts: dict[str, str]) -> list[str]:
+    """Return a line for each fact."""
     return [f"{name}: {fact}" for name, fact in facts.items()]
 
 
-def _setting_lines(servers: _Servers) -> list[str]:
+def setting_lines(servers: Servers) -> list[str]:
+    """Return the settings of the servers that replace their defaults."""
     if servers.settings:
         return [line for role, lines in servers.settings.items() for line in (f"# {role}", *lines)]
     files = [f"# files of {role}: {names}" for role, names in servers.configuration.items()]
@@ -66,7 +68,8 @@ def _setting_lines(servers: _Servers) -> list[str]:
     return [note, *files, *servers.added_settings, *servers.varied_settings]
 
 
-def _expectation(results: Results, anomaly: Anomaly) -> list[str]:
+def expectation(results: Results, anomaly: Anomaly) -> list[str]:
+    """Return sentences on the promise that an anomaly breaks."""
     if anomaly.name in (CRASH, UNREADABLE):
         return ["No server ends by itself, and each one starts again from its files."]
     heading, meaning = describe_anomaly(anomaly.name)

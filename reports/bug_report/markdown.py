@@ -36,6 +36,7 @@ class IssueFacts(NamedTuple):
         settings: those of the servers that differ from the defaults.
         verdict: the headline, and the anomalies.
         hides_cluster: whether the details of a user's cluster were removed.
+        program: the steps of the program, if the report is about one of ``fuzz``.
     """
 
     versions: list[str]
@@ -46,6 +47,7 @@ class IssueFacts(NamedTuple):
     expected: list[str]
     verdict: list[str]
     hides_cluster: bool
+    program: Sequence[str] = ()
 
 
 def issue_text(
@@ -81,6 +83,13 @@ def _reproduction(facts: IssueFacts) -> list[str]:
         "The harness quorumquake found this. Its command repeats the faults, but not the timing, so a run may pass.",
         _fenced([facts.command]),
     ]
+    if facts.program:
+        parts = [
+            "In this program, the steps with ! show it. The archive has it as `main.go`, which needs only client-go.",
+            _fenced(facts.program, _LARGE),
+            "The harness quorumquake found it, and repeats it by this command:",
+            _fenced([facts.command]),
+        ]
     if shrunk := facts.shrunk:
         kept = variant_words(shrunk.best.kinds, shrunk.best.changes)
         parts += [f"{failure_rate_words(shrunk.best)} It is in the archive.", _fenced([f"# {kept}", shrunk.repeat])]

@@ -74,14 +74,19 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
     """
     verdict = next(each for each in results.verdicts if anomaly in each.anomalies)
     if verdict.checker == SERVERS:
-        return _of_server(_ended_node(verdict, anomaly), description)
+        return server_tracker(_ended_node(verdict, anomaly), description)
     # With other libraries than tikv-client, the servers may have lost the missing part of a commit.
     if verdict.checker in CLIENT_CHECKERS and (verdict.checker != CLIENT_ANOMALY or library == "tikv-client"):
-        return Tracker(printable(library, 60), _LIBRARIES.get(library, ""), LIBRARY_HEADINGS)
+        return library_tracker(library)
     tracker = PD if results.workload == "tso" else TIKV
     has_gaps = any(each.checker == TAP and each.assumed for each in results.verdicts)
     is_undecided = has_gaps or verdict.checker == CLIENT_ANOMALY or library == "tikv-client"
     return tracker._replace(doubt="the client library") if is_undecided else tracker
+
+
+def library_tracker(library: str) -> Tracker:
+    """Return the tracker of a client library."""
+    return Tracker(printable(library, 60), _LIBRARIES.get(library, ""), LIBRARY_HEADINGS)
 
 
 def _ended_node(verdict: Verdict, anomaly: Anomaly) -> str:
@@ -90,7 +95,7 @@ def _ended_node(verdict: Verdict, anomaly: Anomaly) -> str:
     return next((str(each.get("node", "")) for each in exits if each.get("time") == anomaly.end_ns), "")
 
 
-def _of_server(node: str, description: Mapping[str, Any]) -> Tracker:
+def server_tracker(node: str, description: Mapping[str, Any]) -> Tracker:
     """Return the tracker of a server's program. A hosts file can give a node any name, so its address counts first."""
     tables = [description.get(name) for name in ("nodes", "advertised")]
     names = [node, *(table.get(node) for table in tables if isinstance(table, dict))]

@@ -6,16 +6,18 @@ import re
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.rounds.command import summarise_search
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe, usual_nemeses
-from quorumquake.harness.campaigns.rounds.tally import TALLY, read_tally
+from quorumquake.harness.campaigns.rounds.summary import summarise_search
+from quorumquake.harness.campaigns.rounds.tally import RoundsTally
+from quorumquake.harness.campaigns.tally import TALLY, read_tally
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.steps import Program
 from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.reports.fuzz import FuzzResult, render_fuzz
+from quorumquake.reports.fuzz import render_fuzz
+from quorumquake.reports.fuzz_result import FuzzResult
 from tests.compat.conftest import call
 
 
@@ -39,9 +41,9 @@ def stored(files):
 
 def test_a_search_keeps_its_rounds_and_draws_the_next_one(stored):
     folder = stored / "search"
-    tally = read_tally(folder)
+    tally = read_tally(folder, RoundsTally)
     assert is_kept(json.loads((folder / TALLY).read_text()), as_json(tally))
-    summary = summarise_search(folder, tally, usual_nemeses(), ExitCode.ANOMALY)
+    summary = summarise_search(folder, tally, ExitCode.ANOMALY)
     assert summary.rounds == 25
     assert {"non-sequential", "server-crash", "stuck-call"} <= {finding.name for finding in summary.findings}
     assert draw_recipe(tally, 26, usual_nemeses()).seed not in {each.recipe.seed for each in tally.rounds}

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import quorumquake as qq
-from quorumquake.harness.campaigns.search import try_run
+from quorumquake.harness.campaigns.trial import SimulatedTrial
 from quorumquake.harness.cli.new import new_workload
 from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import spec_of
@@ -173,7 +173,7 @@ def test_an_anomaly_counts_more_than_an_exception_that_it_may_have_caused(write,
 
 
 def test_a_search_reports_a_mistake_in_a_transaction(write):
-    trial = try_run(qq.make_spec(write(ADD, "raise KeyError"), seed=1, time_limit="2s", nemesis="none"))
+    trial = SimulatedTrial(qq.make_spec(write(ADD, "raise KeyError"), seed=1, time_limit="2s", nemesis="none"))()
     assert trial.code == qq.ExitCode.USAGE
     assert trial.summary.endswith("in add: KeyError")
 

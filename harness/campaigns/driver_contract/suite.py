@@ -58,7 +58,7 @@ class ContractSuite:
         return True
 
     async def run(self, tests: Sequence[ContractTest], settings: Message, serves: ClusterCheck | None = None) -> None:
-        """Run tests with these fields of ``hello``.
+        """Run the tests on a driver whose ``hello`` request gets the fields in ``settings``.
 
         Raises:
             EnvironmentFailure: the driver cannot be started, or the cluster has stopped serving.

@@ -16,7 +16,7 @@ from quorumquake.harness.campaigns.fuzz.watched import WatchedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.reports.fuzz import FuzzFinding
+from quorumquake.reports.fuzz_result import FuzzFinding
 
 SHRINK_S: Final = 900.0  # enough for some 30 new clusters
 REPETITIONS: Final = 2
@@ -54,9 +54,16 @@ def shrink_crash(
     program = shrink(culprit, fails)[-1]
     is_cut = is_over()
     again = [crashes_alike(program) for _ in range(REPETITIONS) if not must_stop()]
+    return crash_finding(program, crash, sum(again), len(again), is_cut=is_cut)
+
+
+def crash_finding(
+    program: Program, crash: ServerExit, shown: int, repeated: int, *, is_cut: bool = False
+) -> FuzzFinding:
+    """Return the finding of a program that ran alone when a server crashed."""
     trace = Trace(program, (StepOutcome("info", 0, 0),) * (len(program.steps) + 1))  # the crash takes the outcomes
     violation = Violation(CRASH, (), f"A server crashed while only this program ran: {' '.join(crash.evidence)}.")
-    return FuzzFinding(trace, violation, sum(again), len(again), partly_shrunk=is_cut)
+    return FuzzFinding(trace, violation, shown, repeated, partly_shrunk=is_cut)
 
 
 class CrashTrials:

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-import itertools
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from quorumquake.checkers.store.programs import STUCK, Violation, judge
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
+from quorumquake.harness.campaigns.fuzz.tally import Form, FuzzTally
+from quorumquake.harness.campaigns.loop import Counted, Limits, Source, carry_out
+from quorumquake.harness.campaigns.workers import ThisThread, Worker
+from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.steps import ORDERS, Program, Trace
 from quorumquake.harness.core.text import count
-from quorumquake.reports.fuzz import FuzzFinding
+from quorumquake.reports.fuzz_result import FuzzFinding
 
 REPETITIONS: Final = 10  # runs of a finding's program, which show how reliably it fails
 _BATCH: Final = 100  # programs that are drawn at a time
@@ -25,107 +29,147 @@ SHRINK_S: Final = 300.0  # for one program; then the simplest one that has faile
 
 
 @dataclass
-class FuzzSearch:
-    """The fuzzer's search for programs that break a promise, with its findings and statistics so far.
+class FuzzSearch(Source[list[Trace | None]]):
+    """The search for programs that break a promise. Its trials are batches of programs.
 
     Attributes:
         run: carries out programs, several at a time; None stands for one that did not run to its end.
         must_stop: whether the search must end at once, even while it shrinks.
         say: receives the progress.
         keep: receives each finding when it is new.
-        steps: how many steps of each kind have succeeded in drawn programs.
-        seconds: how long each of these programs took, if it had no order to the servers.
-        stuck_by_chance: how many programs had a stuck call that did not show again. They are no findings.
+        tally: gets the findings and the statistics.
+        recognise: returns the known bug that a failed program matches or resembles.
+        write: saves the tally.
+        began: when the search would have begun if it had never paused.
     """
 
     run: Callable[[Sequence[Program]], list[Trace | None]]
     must_stop: Callable[[], bool]
     say: Callable[[str], None]
     keep: Callable[[FuzzFinding], None]
-    findings: list[FuzzFinding] = field(default_factory=list)
-    drawn: int = 0
-    judged: int = 0
-    steps: Counter[str] = field(default_factory=Counter)
-    seconds: list[float] = field(default_factory=list)
-    stuck_by_chance: int = 0
-    _forms: dict[tuple[str, bool, frozenset[str]], FuzzFinding] = field(default_factory=dict)
+    tally: FuzzTally
+    recognise: Callable[[Trace, Violation], Recognition | None] = lambda _trace, _violation: None
+    write: Callable[[], None] = lambda: None
     began: float = field(default_factory=time.monotonic)
 
-    def explore(self, seed: int, limit_s: float, left_out: Collection[str]) -> None:
+    def explore(self, limit_s: float) -> None:
         """Draw and judge programs until the time has passed. What has failed by then is still shrunk."""
-        batches = itertools.count()
-        while not self.must_stop() and (spent := time.monotonic() - self.began) < limit_s:
-            # Near the end, draw only as many as there is time for.
-            per_second = self.drawn / spent if self.drawn else 1
-            size = min(_BATCH, max(_LEAST_BATCH, round((limit_s - spent) * per_second)))
-            programs = draw_programs(seed << 32 | next(batches), size, left_out)
-            for trace in self._count(self.run(programs)):
-                if violation := judge(trace):
-                    self._triage(trace, violation)
-            spent = time.monotonic() - self.began
-            self.say(f"{spent:.0f} s: {count(self.judged, 'program')}, {count(len(self.findings), 'finding')}")
+        self._end = time.monotonic() + limit_s
+        unshrunk, self.tally.unshrunk = self.tally.unshrunk, []
+        self.tally.result.findings = [each for each in self.tally.result.findings if each.is_shrunk]
+        self._judge(unshrunk)
+        carry_out(self, [ThisThread()], Limits(time_s=self._end - time.monotonic()), self.must_stop)
+
+    def draw(self, worker: Worker) -> Callable[[], list[Trace | None]]:
+        """Draw the next batch of programs."""
+        del worker
+        tally, now = self.tally, time.monotonic()
+        # Near the end, draw only as many as there is time for.
+        per_second = tally.result.drawn / max(now - self.began, 1) if tally.result.drawn else 1
+        size = min(_BATCH, max(_LEAST_BATCH, round((self._end - now) * per_second)))
+        tally.drawn += 1
+        return partial(self.run, draw_programs(tally.seed << 32 | tally.drawn - 1, size, tally.result.left_out))
+
+    def record(self, place: int, outcome: list[Trace | None], worker: Worker) -> Counted:
+        """Judge a batch, and shrink what has failed."""
+        del place, worker
+        result = self.tally.result
+        before = len(result.findings)
+        self._judge(self._count(outcome))
+        spent = time.monotonic() - self.began
+        self.say(f"{spent:.0f} s: {count(result.judged, 'program')}, {count(len(result.findings), 'finding')}")
+        return Counted.FOUND if len(result.findings) > before else Counted.ENDED
+
+    def save(self) -> None:
+        """Write the tally."""
+        self.write()
 
     def repeat(self, program: Program) -> None:
         """Run a program several times, and make a finding of each rule that it breaks."""
         failures = [(each, judge(each)) for each in self._count(self.run([program] * REPETITIONS))]
+        seen = set()
         for trace, violation in failures:
-            if violation and not any(_alike(violation, each.violation) for each in self.findings):
-                shown = sum(_alike(other, violation) for _, other in failures)
-                if violation.rule == STUCK and shown <= _RELIABLE:
-                    self.stuck_by_chance += 1
-                else:
-                    self._count_for(None, FuzzFinding(trace, violation, shown, len(failures)))
+            if violation is None:
+                continue
+            shown = sum(_alike(other, violation) for _, other in failures)
+            finding = self._finding(trace, violation, shown, len(failures))
+            if violation.rule == STUCK and finding.shown <= _RELIABLE:
+                self.tally.stuck_by_chance += 1
+            elif (key := (violation.rule, violation.by_library, finding.match)) not in seen:
+                seen.add(key)
+                self.add(finding)
+
+    def add(self, new: FuzzFinding) -> FuzzFinding:
+        """Count a failure for the finding that it equals, or else keep it as a new one. Return that finding."""
+        findings = self.tally.result.findings
+        if earlier := next((each for each in findings if each.listed_as().key == new.listed_as().key), None):
+            earlier.programs += 1
+            return earlier
+        findings.append(new)
+        self.keep(new)
+        return new
+
+    def _finding(self, trace: Trace, violation: Violation, shown: int = 0, repeated: int = 0) -> FuzzFinding:
+        return FuzzFinding(trace, violation, shown, repeated, recognised=self.recognise(trace, violation))
 
     def _count(self, traces: Sequence[Trace | None]) -> list[Trace]:
         """Add the traces to the statistics; return only the traces of the programs that ran to their end."""
+        result = self.tally.result
         done = [trace for trace in traces if trace]
-        self.drawn += len(done) if self.must_stop() else len(traces)
+        result.drawn += len(done) if self.must_stop() else len(traces)
+        steps = Counter(result.steps)
         for trace in done:
-            if trace.outcomes[-1].status == "ok":
-                self.judged += 1
-            self.steps.update(kind for _, step, out in trace.rows()[:-1] if out.status == "ok" for kind in step.kinds)
+            result.judged += trace.outcomes[-1].status == "ok"
+            steps.update(kind for _, step, out in trace.rows()[:-1] if out.status == "ok" for kind in step.kinds)
             if trace.program.kinds.isdisjoint(ORDERS):
-                self.seconds.append(trace.outcomes[-1].ended / 1e9)
+                self.tally.seconds.append(round(trace.outcomes[-1].ended / 1e9, 3))
+        result.steps = dict(sorted(steps.items()))
         return done
+
+    def _judge(self, traces: Sequence[Trace | None]) -> None:
+        for trace in filter(None, traces):
+            if violation := judge(trace):
+                self._triage(trace, violation)
 
     def _triage(self, trace: Trace, violation: Violation) -> None:
         """Count a failed program for an earlier finding that it matches, or else shrink it into a finding.
 
         A program with the steps of an earlier finding may fail for a second reason. So it runs again without each of
-        their kinds, and whatever still fails is examined by itself.
+        their kinds, and whatever still fails is examined by itself. A known bug takes only the programs that prove it.
         """
-        form = (violation.rule, violation.by_library)
-        kinds = next((key[2] for key in self._forms if key[:2] == form and key[2] <= trace.program.kinds), None)
-        if kinds is None and violation.rule == STUCK:  # only its repetition can make it a finding
-            self._shrink(trace, violation)
-            return
-        if kinds is None and self.must_stop():  # no time to tell them apart, and the search will not pass anyway
-            same = next((each for each in self.findings if _alike(each.violation, violation)), None)
-            self._count_for(same, FuzzFinding(trace, violation, 0, 0))
-            return
-        if kinds is None:
-            self._shrink(trace, violation)
-            return
-        self._forms[(*form, kinds)].programs += 1
-        for other in filter(None, self.run([trace.program.without([kind]) for kind in sorted(kinds)])):
-            if found := judge(other):
-                self._triage(other, found)
+        match = self._finding(trace, violation).match
+        shrunk = [each for each in self.tally.result.findings if each.is_shrunk]
+        for form in self.tally.forms:
+            is_alike = (form.rule, form.by_library) == (violation.rule, violation.by_library)
+            if is_alike and form.kinds <= trace.program.kinds and shrunk[form.finding].match in ("", match):
+                shrunk[form.finding].programs += 1
+                self._try_without(trace.program, form.kinds)
+                return
+        finding = self._shrink(trace, violation)
+        if finding and finding.match not in ("", match):  # shrinking may have slipped from a new bug to a known one
+            self._try_without(trace.program, finding.trace.program.kinds & trace.program.kinds)
+
+    def _try_without(self, program: Program, kinds: frozenset[str]) -> None:
+        self._judge(self.run([program.without([kind]) for kind in sorted(kinds)]))
 
     def _failures(self, program: Program, like: Violation, times: int) -> tuple[list[tuple[Trace, Violation]], int]:
         """Run a program ``times`` times; return the runs that break the rule of ``like``, and the number that ended."""
         judged = [(trace, judge(trace)) for trace in self.run([program] * times) if trace]
         return [(trace, found) for trace, found in judged if found and _alike(found, like)], len(judged)
 
-    def _shrink(self, trace: Trace, violation: Violation) -> None:
-        """Shrink a failed program, and record it as a new finding or count it for one with the same signature."""
+    def _shrink(self, trace: Trace, violation: Violation) -> FuzzFinding | None:
+        """Shrink a failed program, and return its finding. Return None if it has none, or the search must stop."""
+        if self.must_stop():
+            self._postpone(trace, violation)
+            return None
         found_s = round(time.monotonic() - self.began, 1)
         self.say(f"a program of {len(trace.program.steps)} steps shows {violation.rule}; shrinking it")
         examples = {trace.program: (trace, violation)}
         # A smaller program must fail as reliably as this one, or shrinking would end at one that hardly ever does.
         repeated, _ = self._failures(trace.program, violation, _TRIALS)
         if violation.rule == STUCK and len(repeated) < _RELIABLE:
-            self.stuck_by_chance += 1
-            return
+            self._postpone(trace, violation)
+            return None
         needed = _RELIABLE if len(repeated) >= _RELIABLE else 1
 
         def fails(program: Program) -> bool:
@@ -139,18 +183,27 @@ class FuzzSearch:
         forms = shrink(trace.program, fails)
         is_cut = time.monotonic() - self.began > found_s + SHRINK_S
         again, times = self._failures(forms[-1], violation, REPETITIONS)
-        finding = FuzzFinding(*examples[forms[-1]], len(again), times, found_s=found_s, partly_shrunk=is_cut)
-        same = next((each for each in self.findings if each.signature == finding.signature), None)
-        self._count_for(same, finding)
+        if not times:
+            self._postpone(trace, violation)
+            return None
+        example = examples[forms[-1]]
+        finding = self.add(
+            FuzzFinding(*example, len(again), times, found_s, is_cut, recognised=self.recognise(*example))
+        )
+        position = [each for each in self.tally.result.findings if each.is_shrunk].index(finding)
         for form in reversed(forms):
-            self._forms.setdefault((violation.rule, violation.by_library, form.kinds), same or finding)
+            if (new := Form(violation.rule, violation.by_library, form.kinds, position)) not in self.tally.forms:
+                self.tally.forms.append(new)
+        return finding
 
-    def _count_for(self, earlier: FuzzFinding | None, new: FuzzFinding) -> None:
-        if earlier:
-            earlier.programs += 1
-        else:
-            self.findings.append(new)
-            self.keep(new)
+    def _postpone(self, trace: Trace, violation: Violation) -> None:
+        """Keep a failed program as it is, for a continued search to shrink. Only repetitions prove a stuck call."""
+        if violation.rule != STUCK:
+            self.add(self._finding(trace, violation))
+        elif not self.must_stop():
+            self.tally.stuck_by_chance += 1
+            return
+        self.tally.unshrunk.append(trace)
 
 
 def _alike(one: Violation | None, other: Violation) -> bool:

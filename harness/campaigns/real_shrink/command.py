@@ -10,14 +10,15 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.harness.campaigns.real_shrink.finding import findings_by_sort, sort_of, suspicion_of
 from quorumquake.harness.campaigns.real_shrink.search import OVERHEAD_S, Repeat, Variant, VariantSearch
+from quorumquake.harness.campaigns.real_shrink.suspicion import suspicion_of
 from quorumquake.harness.campaigns.real_shrink.variants import (
     VariantScenarios,
     keeps_times,
     options_in_docker,
     simpler_values,
 )
+from quorumquake.harness.check.findings import anomalies_by_sort, sort_of
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_description, read_results
 from quorumquake.harness.config.command_options import SHRINK, ShrinkOptions
@@ -101,7 +102,7 @@ def _finding_to_shrink(source: RunFolder, spec: RunSpec, results: Results) -> tu
         raise UsageError("a run on an SQL database or a running service cannot shrink: new clusters have only TiKV")
     if results.stage != "judged":
         raise UsageError(f"the run {source.path} has no verdict; use `quorumquake check {source.path}` first")
-    if not (findings := findings_by_sort(results)):
+    if not (findings := anomalies_by_sort(results)):
         raise UsageError("the run has no anomaly")
     return next(iter(findings.items()))
 
@@ -213,7 +214,7 @@ class _Repeats:
         if finished.got_signal:
             raise KeyboardInterrupt
         path = str(finished.folder.path)
-        findings = findings_by_sort(results)
+        findings = anomalies_by_sort(results)
         new_sorts = [sort for sort in findings if sort != self.sort and sort not in self.others]
         self.others |= dict.fromkeys(new_sorts, path)
         if anomaly := findings.get(self.sort):

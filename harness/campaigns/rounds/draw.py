@@ -16,7 +16,7 @@ from typing import Any, Final
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
 from quorumquake.harness.campaigns.rounds import focus
 from quorumquake.harness.campaigns.rounds.focus import FOCUSES, Choices
-from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, SearchTally
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, RoundsTally
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import CLIENT, SERVERS
@@ -55,7 +55,7 @@ LEADING: Final = by_weight({(RAFT, CHURN): 4, (RAFT,): 1, (CHURN,): 1, (): 2})
 _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leading ones
 
 _PROGRAMS_EVERY: Final = 6  # rounds; about that share of TiKV's past bugs needed only the transactional API
-_FIT_PROGRAMS: Final = {*SERVERS, "client-anomalies", "known"}  # any other option asks for a workload
+_FIT_PROGRAMS: Final = {*SERVERS, "client-anomalies", "known", "only-new"}  # any other option asks for a workload
 
 _FOCUS_EVERY: Final = 3  # rounds
 _SHAPE_CLUSTERS: Final = {*OF_CLUSTERS, "pd", "kv", "kv-config", "pd-config"}  # a focus needs its own tick and replicas
@@ -95,7 +95,7 @@ def next_length_s(rounds: Sequence[Round]) -> int:
     return min(max(math.ceil(missing_s), _SHORTEST_S), _LONGEST_S)
 
 
-def draw_recipe(tally: SearchTally, number: int, nemeses: Sequence[str]) -> Recipe:
+def draw_recipe(tally: RoundsTally, number: int, nemeses: Sequence[str]) -> Recipe:
     """Draw a round: a new one, a variant of a round that reached rare states, a focused one, or one of programs.
 
     Args:

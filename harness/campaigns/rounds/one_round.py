@@ -20,15 +20,17 @@ import msgspec
 
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
 from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
-from quorumquake.harness.campaigns.rounds.findings import failure_symptom, symptoms_of, why_no_data
 from quorumquake.harness.campaigns.rounds.focus import focused_spec
-from quorumquake.harness.campaigns.rounds.of_programs import fuzz_for_round, symptoms_of_programs
-from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, Symptom
+from quorumquake.harness.campaigns.rounds.summary import Key, why_no_data
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round
+from quorumquake.harness.check.findings import failure_finding, findings_of
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, describe
+from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import Op
@@ -39,10 +41,13 @@ from quorumquake.harness.run.plan import Plan, plan_run, spec_of
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
 from quorumquake.nemesis.process_faults import ClientKill
-from quorumquake.nemesis.registry import ALL, NEMESES, expand, names_of, select, why_unavailable
+from quorumquake.nemesis.registry import NEMESES, NemesisOption, expand, names_of, select, why_unavailable
 
 _IN_EVERY_ROUND: Final = {"cluster": NEW_IN_DOCKER, "deep": True, "vary-settings": True}
 _CLIENT_KILL_EVERY_S: Final = 30
+# The search judges a release of TiKV. Each round would meet the same mistakes of client-go (docs/findings.md), and
+# they cannot hide anything in another program.
+_OF_PROGRAMS: Final = {"client-anomalies": "ignore", "without": ("open-reverse-scan",)}
 
 
 class RoundOrder(msgspec.Struct, frozen=True):
@@ -62,7 +67,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
     given: Mapping[str, Any]
     accepted: tuple[KnownAnomaly, ...] = ()
     scratch: str | None = None
-    earlier_groups: frozenset[tuple[str, str]] = frozenset()
+    earlier_groups: frozenset[Key] = frozenset()
 
 
 class RoundResult(msgspec.Struct, frozen=True):
@@ -129,7 +134,7 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
     spec = round_spec(sample)
     notes = list(notes_of([plan_run(spec).cluster]))
     wanted = sample.given.get("nemesis", usual_nemeses())
-    offer = offer_of(spec, prepared_for=tuple(name for name in wanted if name != ALL))
+    offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
     if "nemesis" in sample.given:
         select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
         nemeses = expand(wanted, offer.capabilities, offer.nodes)
@@ -156,7 +161,7 @@ class _Stopwatch(Watcher):
 
 
 def run_round(order: RoundOrder) -> RoundResult:
-    """Carry out a round, and leave no files behind. An error of the run becomes a symptom of the round.
+    """Carry out a round, and leave no files behind. An error of the run becomes a finding of the round.
 
     Raises:
         KeyboardInterrupt: the round was stopped before its first operation.
@@ -166,7 +171,7 @@ def run_round(order: RoundOrder) -> RoundResult:
         ended = _run_programs(order, scratch) if order.recipe.workload == PROGRAMS else _run_workload(order, scratch)
         ended.overhead_s = time.monotonic() - began - ended.testing_s
         folder = _folder_in(scratch)
-        if not ended.symptoms or folder is None:
+        if not ended.findings or folder is None:
             return RoundResult(ended)
         archive = Path(shutil.make_archive(str(Path(scratch) / "run"), "zip", folder))
         return RoundResult(ended, f"{folder.name.partition('-')[0]}-round{order.number}", archive.read_bytes())
@@ -179,7 +184,7 @@ def _run_workload(order: RoundOrder, scratch: str) -> Round:
     try:
         plan = plan_round(order, scratch)
         plan = msgspec.structs.replace(
-            plan, why_keep_no_data=lambda results: why_no_data(symptoms_of(results), order.earlier_groups)
+            plan, why_keep_no_data=lambda results: why_no_data(findings_of(results), order.earlier_groups)
         )
         scenario = scenario_of(plan.spec, plan.schedule)
         finished = run(plan, stopwatch)
@@ -189,7 +194,7 @@ def _run_workload(order: RoundOrder, scratch: str) -> Round:
         ended = _failed_round(order, error, scratch)
     ended.settings = settings_of(scenario.spec) if scenario else []
     ended.testing_s = stopwatch.testing_s
-    if scenario and ended.symptoms and (folder := _folder_in(scratch)):
+    if scenario and ended.findings and (folder := _folder_in(scratch)):
         write_scenario(folder / SCENARIO, scenario)
     return ended
 
@@ -199,11 +204,10 @@ def _run_programs(order: RoundOrder, scratch: str) -> Round:
     options = {name: value for name, value in order.given.items() if name != "known"}
     options |= {"seed": order.recipe.seed, "time-limit": float(order.length_s), "out": scratch}
     try:
-        result = fuzz_for_round(options, order.accepted)
+        outcome = ProgramTrial(None, _OF_PROGRAMS | options, order.accepted, will_move=True).carry_out()
     except Exception as error:  # noqa: BLE001 (the other rounds go on)
         return _failed_round(order, error, scratch)
-    symptoms = symptoms_of_programs(result)
-    return Round(order.number, order.recipe, ExitCode(result.exit_code), symptoms, result.took_s, known=result.known)
+    return Round(order.number, order.recipe, outcome.code, outcome.findings, outcome.took_s, known=outcome.known)
 
 
 def _failed_round(order: RoundOrder, error: Exception, scratch: str) -> Round:
@@ -212,7 +216,7 @@ def _failed_round(order: RoundOrder, error: Exception, scratch: str) -> Round:
         traceback.print_exception(error)
     # The hint at the logs names the scratch folder, which is about to be removed.
     text = text.partition(f"see {scratch}")[0].rstrip("; \n")
-    return Round(order.number, order.recipe, code, [failure_symptom(text)])
+    return Round(order.number, order.recipe, code, [failure_finding(text)])
 
 
 def _folder_in(scratch: str) -> Path | None:
@@ -220,7 +224,7 @@ def _folder_in(scratch: str) -> Path | None:
 
 
 def summarise_run(order: RoundOrder, finished: Finished) -> Round:
-    """Return the verdict of a round's run, its symptoms and what it reached. The times are left at 0."""
+    """Return the verdict of a round's run, its findings and what it reached. The times are left at 0."""
     results = finished.results
     verified = [fault for fault in faults_of(finished.history) if fault.verified]
     proved = names_of(fault.kind for fault in verified)
@@ -229,7 +233,7 @@ def summarise_run(order: RoundOrder, finished: Finished) -> Round:
         order.number,
         order.recipe,
         finished.code,
-        symptoms_of(results),
+        findings_of(results),
         reached={row: times for row, times in counts.items() if times is not None},
         faults=dict(Counter(map(fault_state, verified))),
         unverified=[name for name in order.recipe.nemeses if name not in proved],
@@ -237,7 +241,7 @@ def summarise_run(order: RoundOrder, finished: Finished) -> Round:
     )
     if ended.code == ExitCode.VALID and order.recipe.nemeses and not verified:
         ended.code = ExitCode.UNKNOWN
-        ended.symptoms = [Symptom("unknown", "no fault", "no fault of the round was verified")]
+        ended.findings = [Finding(UNKNOWN, "no fault", "no fault of the round was verified")]
     return ended
 
 

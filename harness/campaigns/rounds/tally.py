@@ -1,21 +1,16 @@
-"""The folder of a search on real servers: the tally of its rounds, and the run folders of its findings."""
+"""The tally of a search on real servers: what it has drawn for each round, and what the round showed."""
 
 from __future__ import annotations
 
-import fcntl
-import os
-from collections.abc import Iterator
-from contextlib import contextmanager
-from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.campaigns.tally import Tally
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import AcceptedAnomaly
-from quorumquake.harness.history.run_folder import RunFolder, read_json
 
-TALLY: Final = "tally.json"
 PROGRAMS: Final = "fuzz"  # stands for the workload in a round that runs the programs of ``fuzz``
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
@@ -49,30 +44,13 @@ class Recipe(msgspec.Struct, frozen=True):
         return phrases + [f"{name}={value}" for name, value in self.workload_options.items()]
 
 
-class Symptom(msgspec.Struct, frozen=True):
-    """A reason why a round is not valid.
-
-    Attributes:
-        name: the name of an anomaly, or ``unknown`` or ``failed``.
-        signature: distinguishes symptoms of the same name, such as panics at different places.
-        summary: the explanation for the user.
-        program: the file in the round's folder that ``fuzz`` repeats, if a program showed the symptom.
-        cluster_options: the options that ``fuzz`` needs for that.
-    """
-
-    name: str
-    signature: str
-    summary: str
-    program: str = ""
-    cluster_options: tuple[str, ...] = ()
-
-
 class Round(msgspec.Struct):
     """A round that has ended.
 
     Attributes:
         number: its number in the search, from 1.
         code: the exit code of its run.
+        findings: why it is not valid.
         testing_s: the time from its first operation to its last one.
         overhead_s: the rest of its time, for starting and stopping the cluster, and for check and report.
         reached: how often the servers did each thing that the run measured.
@@ -86,7 +64,7 @@ class Round(msgspec.Struct):
     number: int
     recipe: Recipe
     code: ExitCode
-    symptoms: list[Symptom] = []
+    findings: list[Finding] = msgspec.field(default_factory=list, name="symptoms")  # the name in JSON is released
     testing_s: Seconds = 0.0
     overhead_s: Seconds = 0.0
     reached: dict[str, int] = {}
@@ -102,56 +80,14 @@ class Round(msgspec.Struct):
         return self.code in (ExitCode.VALID, ExitCode.ANOMALY)
 
 
-class SearchTally(msgspec.Struct):
-    """Everything that ``--resume`` needs to continue a search.
+class RoundsTally(Tally):
+    """Everything that ``--resume`` needs to continue a search. ``drawn`` also counts the rounds that never ended.
 
     Attributes:
-        workload: the workload of all rounds; None if each round draws one.
-        given: the options that the user has fixed for all rounds.
-        drawn: the number of rounds that were drawn, including those that never ended.
+        nemeses: the nemeses from which it drew last.
     """
 
-    seed: int
-    workload: str | None
-    given: dict[str, Any]
-    drawn: int = 0
-    rounds: list[Round] = []
+    rounds: list[Round] = msgspec.field(default_factory=list)
+    nemeses: tuple[str, ...] = ()
+    search: Literal["rounds"] = "rounds"
     schema_version: Literal[1] = 1
-
-
-def read_tally(folder: Path) -> SearchTally:
-    """Read the tally in the folder of a search. Raise a UsageError if it is missing or damaged."""
-    tally = read_json(folder / TALLY, SearchTally, "the tally of a search")
-    if tally is None:
-        raise UsageError(f"--resume needs the folder of a search, and {folder} has no {TALLY}")
-    return tally
-
-
-def write_tally(folder: Path, tally: SearchTally) -> None:
-    """Write the tally atomically into the folder of its search. Raises EnvironmentFailure."""
-    RunFolder.write_json(folder / TALLY, tally)
-
-
-@contextmanager
-def reserved(folder: Path) -> Iterator[None]:
-    """Reserve the folder of a search, so that no second command overwrites its tally.
-
-    Raises:
-        UsageError: there is no such folder.
-        EnvironmentFailure: another command has reserved the folder.
-    """
-    try:
-        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    except OSError as error:
-        raise UsageError(f"{folder} is not the folder of a search: {error.strerror}") from None
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        os.close(descriptor)
-        raise EnvironmentFailure(f"the search in {folder} is still running: wait for its end") from None
-    except OSError:
-        pass  # some network file systems cannot lock a folder
-    try:
-        yield
-    finally:
-        os.close(descriptor)

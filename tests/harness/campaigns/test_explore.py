@@ -40,7 +40,9 @@ def test_ctrl_c_keeps_what_was_found(tmp_path):
     os.killpg(running.pid, signal.SIGINT)
     output, _ = running.communicate()
     assert running.returncode == 1
-    assert json.loads(output)["findings"]
+    summary = json.loads(output)
+    assert summary["findings"]
+    assert json.loads((tmp_path / summary["folder"] / "tally.json").read_text())["drawn"] == summary["runs"]
 
 
 @pytest.fixture
@@ -83,7 +85,8 @@ def test_a_dask_cluster_finds_the_same_although_a_worker_dies(tmp_path, schedule
             time.sleep(0.1)
     worker.kill()
     output, _ = running.communicate()
-    assert (running.returncode, json.loads(output)) == explore(tmp_path, *options)[:2]
+    code, here, _ = explore(tmp_path, *options)
+    assert (running.returncode, json.loads(output) | {"folder": ""}) == (code, here | {"folder": ""})
 
 
 @DASK

@@ -5,6 +5,7 @@ import xml.etree.ElementTree as ET
 from pathlib import Path
 
 import hypothesis
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -13,11 +14,14 @@ from quorumquake.harness.campaigns.fuzz.calls import left_out
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs
 from quorumquake.harness.campaigns.fuzz.search import REPETITIONS, SHRINK_S, FuzzSearch
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
+from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.steps import FAULTS, KINDS, READS
-from quorumquake.reports.fuzz import FuzzFinding, FuzzResult, fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.fuzz import fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.many_runs import junit
 from tests.support import properties
@@ -100,14 +104,23 @@ def test_shrinking_takes_a_key_that_exists_instead_of_one_that_a_transaction_cre
     assert shrink(program_of("1 put d; 1 commit; 0 get d"), fails)[-1] == program_of("0 get c")
 
 
+def new_tally(left_out=()):
+    result = FuzzResult("docker", 1, "", "unknown", [], left_out=dict.fromkeys(left_out, ""))
+    return FuzzTally(1, None, {}, result=result)
+
+
 def search_with(wrong_value, batches):
     def run(programs):
         return [carry_out(program, wrong_value) for program in programs]
 
     said = []
-    search = FuzzSearch(run, lambda: sum(" s: " in line for line in said) == batches, said.append, lambda _: None)
-    search.explore(1, 3600, ["lock", "shared-lock", "fair-lock", "lock-if-exists"])
-    return search
+    tally = new_tally(["lock", "shared-lock", "fair-lock", "lock-if-exists"])
+
+    def must_stop():
+        return sum(" s: " in line for line in said) == batches
+
+    FuzzSearch(run, must_stop, said.append, lambda _: None, tally).explore(3600)
+    return tally.result
 
 
 @pytest.mark.long
@@ -129,28 +142,58 @@ def test_two_bugs_that_break_the_same_rule_are_two_findings_although_the_frequen
     }
 
 
-def test_a_search_that_must_stop_keeps_one_failure_as_it_is():
+def test_a_search_that_must_stop_keeps_its_failures_for_the_next_one_to_shrink(monkeypatch):
+    programs = [program_of("1 put a; 0 get a"), program_of("1 put c; 0 get c"), program_of("1 put a; 0 get a stale")]
+    monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.search.draw_programs", lambda *_: programs)
     ran = []
 
     def run(programs):
         ran.append(programs)
-        return [None if ran[1:] else carry_out(each, lambda step, _: step.call == "get") for each in programs]
+        return [carry_out(each, lambda step, before: step.call == "get" and bool(before)) for each in programs]
 
-    search = FuzzSearch(run, lambda: bool(ran), print, lambda _: None)
-    search.explore(1, 10, ())
-    assert [each.signature for each in search.findings] == ["uncommitted-read in get by TiKV [not shrunk]"]
-    assert search.findings[0].programs > 1
+    tally = new_tally()
+    FuzzSearch(run, lambda: bool(ran), print, lambda _: None, tally).explore(10)
+    (finding,) = tally.result.findings
+    assert (finding.signature, finding.programs, len(ran)) == ("uncommitted-read in get by TiKV [not shrunk]", 3, 1)
+
+    tally = msgspec.json.decode(msgspec.json.encode(tally), type=FuzzTally)
+    programs.clear()
+    FuzzSearch(run, lambda: False, print, lambda _: None, tally).explore(0)
+    (finding,) = tally.result.findings
+    assert (finding.signature, finding.programs) == ("uncommitted-read in get by TiKV [get put]", 3)
+    assert (tally.drawn, tally.result.drawn, tally.unshrunk) == (2, 3, [])
+
+
+def test_a_known_bug_takes_no_failure_whose_record_does_not_prove_it(monkeypatch):
+    """Both bugs break one rule by the same kinds of steps. Only the key shows the cause."""
+    known = Recognition("on-c", "a title", "a link", "master", "matches")
+    programs = [program_of("0 get c"), program_of("1 put a; 0 get c"), program_of("0 get a")]
+    monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.search.draw_programs", lambda *_: programs)
+
+    def run(programs):
+        return [carry_out(each, lambda step, _: step.call == "get") for each in programs]
+
+    def recognise(trace, _violation):
+        return known if trace.program.steps[-1].keys == "c" else None
+
+    tally = new_tally()
+    FuzzSearch(run, lambda: False, print, lambda _: None, tally, recognise).explore(0)
+    result = tally.result
+    result.conclude((), client_ended=False, only_new=True)
+    assert [(each.match, each.programs, each.exit_code) for each in result.findings] == [("on-c", 2, 0), ("", 1, 1)]
+    assert (result.exit_code, result.warnings) == (ExitCode.ANOMALY, [])
+    assert [line.split(":")[0] for line in fuzz_text(result).splitlines()[1:3]] == ["new", "accepted"]
 
 
 def test_shrinking_that_runs_out_of_time_says_so_in_the_signature():
     def run(programs):
-        if search.drawn:  # each trial takes long
+        if search.tally.result.drawn:  # each trial takes long
             search.began -= SHRINK_S / 2.5
         return [carry_out(each, lambda step, _: step.call == "get") for each in programs]
 
     kept = []
-    search = FuzzSearch(run, lambda: bool(kept), print, kept.append)
-    search.explore(1, 10, ())
+    search = FuzzSearch(run, lambda: bool(kept), print, kept.append, new_tally())
+    search.explore(10)
     assert (kept[0].shown, len(kept[0].trace.program.steps) > 1) == (REPETITIONS, True)
     assert kept[0].signature.startswith("uncommitted-read in get by TiKV, partly shrunk [")
 
@@ -168,15 +211,16 @@ def test_a_stuck_call_is_a_finding_only_if_it_shows_again(monkeypatch, is_repeat
         outcomes = [replace(out, stuck=is_stuck and step.call == "get") for _, step, out in trace.rows()]
         return replace(trace, outcomes=tuple(outcomes))
 
-    search = FuzzSearch(lambda programs: list(map(run_one, programs)), lambda: bool(ran), print, lambda _: None)
+    tally = new_tally()
+    search = FuzzSearch(lambda programs: list(map(run_one, programs)), lambda: False, print, lambda _: None, tally)
     if is_search:
         monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.search.draw_programs", lambda *_: [program])
-        search.explore(1, 3600, ())
+        search.explore(0)
     else:
         search.repeat(program)
     signature = f"stuck-call in get by TiKV or client-go [{'get' if is_search else 'commit get put'}]"
-    assert [each.signature for each in search.findings] == ([signature] if is_repeatable else [])
-    assert bool(search.stuck_by_chance) != is_repeatable
+    assert [each.signature for each in tally.result.findings] == ([signature] if is_repeatable else [])
+    assert bool(tally.stuck_by_chance) != is_repeatable
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns.fuzz import command, crashes, search, watched
+from quorumquake.harness.campaigns.fuzz import command, crashes, search, session, watched
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.fuzz import fuzz_text
@@ -64,12 +64,12 @@ def clusters(tmp_path, monkeypatch):
     client.write_text(f"#!{sys.executable} -S{CLIENT}")
     client.chmod(0o755)
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(command, "make_cluster", make)
-    monkeypatch.setattr(command, "build_program", lambda _: client)
+    monkeypatch.setattr(session, "make_cluster", make)
+    monkeypatch.setattr(session, "build_program", lambda _: client)
     monkeypatch.setattr(command, "announce_notes", lambda _: None)
     monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.interpreter.go_environment", lambda _: None)
     for method in ("_choose_steps", "_resolve_locks"):
-        monkeypatch.setattr(command._FuzzSession, method, lambda *_: asyncio.sleep(0))
+        monkeypatch.setattr(session.FuzzSession, method, lambda *_: asyncio.sleep(0))
     monkeypatch.setattr(search, "draw_programs", lambda *_: PROGRAMS)
     monkeypatch.setattr(crashes, "_EXIT_S", 0)
     monkeypatch.setattr(watched, "_LOOK_EVERY_S", 0.01)

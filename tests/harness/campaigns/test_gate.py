@@ -336,13 +336,14 @@ def test_the_plugin(tmp_path):
 
 
 def test_a_gate_keeps_only_the_data_of_its_first_failure(tmp_path, monkeypatch):
-    def run_one(spec):
+    def carry_out(trial):
+        spec = trial.spec
         folder = tmp_path / str(spec.seed)
         if spec.seed > 1 and not spec.no_keep_data:
             (folder / "data").mkdir(parents=True)
         return RunOutcome(ExitCode.ANOMALY if spec.seed > 1 else ExitCode.VALID, str(folder), "", "")
 
-    monkeypatch.setattr("quorumquake.harness.campaigns.batch.run_one", run_one)
+    monkeypatch.setattr("quorumquake.harness.campaigns.trial.RunTrial.carry_out", carry_out)
     spec = make_spec("bank")
     with ThreadPoolExecutor(1) as executor:
         runner = _GateRunner(executor)

@@ -10,7 +10,8 @@ from random import Random
 
 import pytest
 
-from quorumquake.harness.campaigns.batch import run_one
+from quorumquake.harness.campaigns import processes
+from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.run.plan import make_spec
 from tests.harness.campaigns.storm import HANGS_S, interrupt, start
@@ -104,7 +105,9 @@ def test_a_search_reports_its_findings_after_an_interruption(tmp_path):
 
 
 @pytest.mark.long
-def test_an_anomaly_counts_although_its_run_was_interrupted(tmp_path):
+def test_an_anomaly_counts_although_its_run_was_interrupted(tmp_path, monkeypatch):
+    monkeypatch.setattr(processes, "_stopping", threading.Event())  # the signal must not stop later tests
+
     def interrupt_soon():
         while sum(file.stat().st_size for file in tmp_path.glob("bank/*/history.jsonl")) < 500_000:
             time.sleep(0.05)
@@ -112,7 +115,7 @@ def test_an_anomaly_counts_although_its_run_was_interrupted(tmp_path):
 
     spec = make_spec("bank", time_limit="2h", nemesis="none", bug="skip-write-conflict", seed=1, out=str(tmp_path))
     threading.Thread(target=interrupt_soon).start()
-    outcome = run_one(spec)
+    outcome = RunTrial(spec)()
     assert outcome.code == ExitCode.ANOMALY
     assert outcome.anomalies
 

@@ -3,12 +3,11 @@
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.fuzz.command import TRACES
-from quorumquake.harness.campaigns.past_bugs import SCENARIOS
-from quorumquake.harness.campaigns.past_programs import outcome_of_program, run_programs
+from quorumquake.harness.campaigns.fuzz.tally import TRACES
+from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
+from quorumquake.harness.campaigns.past_bugs import SCENARIOS, unknown_without_sequence
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
-from quorumquake.reports.fuzz import FuzzResult
 from quorumquake.reports.many_runs import RunOutcome
 from tests.support.programs import program_of
 
@@ -23,10 +22,5 @@ def test_each_step_is_possible(file):
 def test_a_step_may_fail_only_because_its_key_exists(tmp_path, error, code):
     trace = Trace(program_of("1 insert a", [1]), (StepOutcome("fail", 1, 2, error), StepOutcome("ok", 3, 4)))
     (tmp_path / TRACES).write_bytes(msgspec.json.encode(trace))
-    result = FuzzResult("docker", 1, str(tmp_path), "unknown", [], exit_code=ExitCode.VALID)
-    assert outcome_of_program(result).code == code
-
-
-def test_no_program_begins_after_an_interruption(tmp_path):
-    earlier = {"first": RunOutcome(ExitCode.INTERRUPTED, "", "", "")}
-    assert run_programs({"second": tmp_path / "unread.json"}, {}, earlier)["second"].code == ExitCode.INTERRUPTED
+    outcome = RunOutcome(ExitCode.VALID, str(tmp_path), "", "")
+    assert unknown_without_sequence("a bug", outcome, ProgramTrial(None, {})).code == code

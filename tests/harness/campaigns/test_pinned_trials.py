@@ -1,4 +1,4 @@
-"""A seed draws the trials that it drew in 61a251f0, so that users can repeat a search."""
+"""A seed draws the trials that it drew in 61a251f0, so that users can repeat a search. The JSON keeps its fields."""
 
 import hashlib
 
@@ -8,10 +8,15 @@ import pytest
 from quorumquake.harness.campaigns import soak
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe, usual_nemeses
-from quorumquake.harness.campaigns.rounds.tally import Round, SearchTally
-from quorumquake.harness.campaigns.search import RunSearch, SearchTrial
+from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
+from quorumquake.harness.campaigns.simulated.draw import RunSearch
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
+from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.reports.real_shrink import ShrinkResult
+from quorumquake.reports.rounds import RoundsFinding, RoundsSummary
+from quorumquake.reports.search import SearchFinding, SearchSummary
 
 
 def digest(trials):
@@ -19,17 +24,17 @@ def digest(trials):
 
 
 def simulated_runs(seed):
-    search = RunSearch(make_spec("append", nemesis="all", seed=seed), frozenset())
+    search = RunSearch(make_spec("append", nemesis="all", seed=seed), frozenset(), set(), [])
     commands = []
-    for _ in range(3):
-        for spec in search.generation():
-            commands.append(spec.command_line())
-            search.merge(SearchTrial(spec, ExitCode.VALID, reached={f"state{spec.seed % 9}": spec.seed % 99}))
+    for number in range(150):
+        spec = search.spec(number)
+        commands.append(spec.command_line())
+        search.merge(number, {f"state{spec.seed % 9}": spec.seed % 99})
     return commands
 
 
 def rounds(seed):
-    tally = SearchTally(seed, None, {})
+    tally = RoundsTally(seed, None, {})
     for number in range(1, 25):
         recipe = draw_recipe(tally, number, usual_nemeses())
         reached = {"merges": recipe.seed % 99} if recipe.nemeses else {}
@@ -60,3 +65,25 @@ def soak_runs(first):
 )
 def test_a_seed_draws_the_same_trials(draw, seed, expected):
     assert digest(draw(seed)) == expected
+
+
+RELEASED_FIELDS = {
+    RunOutcome: "code folder headline summary anomalies faults measures took_s broken_limits known assumed "
+    "info_errors reach missing left_out",
+    SearchSummary: "workload seed runs verdicts operations unknown reached findings interrupted",
+    SearchFinding: "name number code summary command report runs",
+    RoundsSummary: "folder seed exit_code rounds verdicts testing_s overhead_s states reached faults untested "
+    "findings known interrupted",
+    RoundsFinding: "name code summary rounds shared scenario repeat report folders",
+    FuzzResult: "cluster seed folder client_anomalies cluster_options headline exit_code findings known versions "
+    "left_out drawn judged median_s took_s steps errors crashes failure interrupted warnings",
+    FuzzFinding: "trace violation shown repeated found_s partly_shrunk programs anomaly signature folder known "
+    "exit_code",
+    ShrinkResult: "finding best tried other_findings scenario repeat exit_code schema_version",
+    soak.CommitTally: "runs operations findings",
+}
+
+
+@pytest.mark.parametrize("printed", RELEASED_FIELDS)
+def test_the_json_of_each_command_keeps_its_fields(printed):
+    assert set(RELEASED_FIELDS[printed].split()) <= set(printed.__struct_encode_fields__)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from quorumquake.cluster import tikv_in_docker
 from quorumquake.harness.campaigns.real_shrink import command
-from quorumquake.harness.campaigns.real_shrink.finding import sort_of
+from quorumquake.harness.check.findings import sort_of
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict

@@ -11,11 +11,10 @@ import pytest
 
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.cluster.tikv.varied_settings import draw_settings
-from quorumquake.harness.campaigns.rounds.command import code_of_rounds, summarise_search, survey
+from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
+from quorumquake.harness.campaigns.loop import carry_out
+from quorumquake.harness.campaigns.rounds.command import limits_of, survey
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s, usual_nemeses
-from quorumquake.harness.campaigns.rounds.findings import failure_symptom, findings_of, symptoms_of
-from quorumquake.harness.campaigns.rounds.machines import Machine
-from quorumquake.harness.campaigns.rounds.of_programs import symptoms_of_programs
 from quorumquake.harness.campaigns.rounds.one_round import (
     EngineSurvey,
     RoundOrder,
@@ -25,21 +24,22 @@ from quorumquake.harness.campaigns.rounds.one_round import (
     round_spec,
     summarise_run,
 )
-from quorumquake.harness.campaigns.rounds.search import RoundSearch
-from quorumquake.harness.campaigns.rounds.tally import (
-    TALLY,
-    Recipe,
-    Round,
-    SearchTally,
-    Symptom,
-    read_tally,
-    reserved,
-    write_tally,
+from quorumquake.harness.campaigns.rounds.source import Rounds
+from quorumquake.harness.campaigns.rounds.summary import (
+    code_of_rounds,
+    grouped_findings,
+    shared_traits,
+    summarise_search,
 )
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.campaigns.tally import TALLY, read_tally, reserved, write_tally
+from quorumquake.harness.campaigns.workers import Worker
+from quorumquake.harness.check.findings import failure_finding, findings_of
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.steps import Program, Step, StepOutcome, Trace
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
@@ -47,16 +47,11 @@ from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.run.clusters import settings_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.reports.fuzz import FuzzFinding, FuzzResult
+from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
 from quorumquake.reports.rounds import rounds_text
 
 POOL = ("partition", "kill", "pause", "clock", "requests", "raft", "churn")
 BANK = Recipe("bank", 1)
-
-
-@pytest.fixture(autouse=True)
-def no_signal(monkeypatch):
-    monkeypatch.setattr("quorumquake.harness.campaigns.rounds.search.is_stopping", lambda: False)
 
 
 def recipes(tally, nemeses=POOL, number=400):
@@ -70,12 +65,12 @@ def recipes(tally, nemeses=POOL, number=400):
     [(None, {"version": "v8.1.0"}, 2), ("bank", {}, 0), (None, {"commit": "async"}, 0), (None, {"nemesis": POOL}, 0)],
 )
 def test_some_rounds_run_programs_unless_the_user_has_chosen_the_load(workload, given, rounds):
-    drawn = [draw_recipe(SearchTally(1, workload, given), each, POOL).workload for each in range(1, 13)]
+    drawn = [draw_recipe(RoundsTally(1, workload, given), each, POOL).workload for each in range(1, 13)]
     assert drawn.count("fuzz") == rounds
 
 
 def focused(given, nemeses=None, seed=1):
-    drawn = (draw_recipe(SearchTally(seed, None, given), each, nemeses or usual_nemeses()) for each in range(1, 16))
+    drawn = (draw_recipe(RoundsTally(seed, None, given), each, nemeses or usual_nemeses()) for each in range(1, 16))
     return {each.focus: each for each in drawn if each.focus}
 
 
@@ -123,8 +118,8 @@ def test_a_round_of_programs_reports_what_tikv_did_and_how_to_repeat_it(tmp_path
     result = FuzzResult("docker", 1, ".", "ignore", ["--version", "v8.1.0"], crashes=["kv1 crashed"])
     result.findings = [FuzzFinding(trace, of_library, 9, 9), FuzzFinding(trace, of_tikv, 9, 9, folder="finding-2")]
     result.conclude((), client_ended=False)
-    ended = Round(3, Recipe("fuzz", 1), ExitCode.ANOMALY, symptoms_of_programs(result), folder="round3")
-    assert [(each.summary, each.repeat) for each in findings_of([ended], tmp_path)] == [
+    ended = Round(3, Recipe("fuzz", 1), ExitCode.ANOMALY, outcome_of_programs(result).findings, folder="round3")
+    assert [(each.summary, each.repeat) for each in grouped_findings([ended], tmp_path)] == [
         ("by the store", f"quorumquake fuzz {tmp_path}/round3/finding-2/program.json --version v8.1.0"),
         ("kv1 crashed", ""),
     ]
@@ -132,11 +127,11 @@ def test_a_round_of_programs_reports_what_tikv_did_and_how_to_repeat_it(tmp_path
 
 @pytest.mark.long
 def test_a_round_has_few_faults_and_often_raft_with_churn():
-    drawn = [set(each.nemeses) for each in recipes(SearchTally(1, None, {}))]
+    drawn = [set(each.nemeses) for each in recipes(RoundsTally(1, None, {}))]
     assert {len(each - {"raft", "churn"}) for each in drawn} == {1, 2, 3}
     assert set().union(*drawn) == set(POOL)
     assert 160 < sum({"raft", "churn"} <= each for each in drawn) < 240
-    assert {each.nemeses for each in recipes(SearchTally(1, None, {}), ["raft"])} == {("raft",)}
+    assert {each.nemeses for each in recipes(RoundsTally(1, None, {}), ["raft"])} == {("raft",)}
     assert set(POOL) <= set(usual_nemeses())
     assert {"clock-beyond", "stale-lease", "failpoints"}.isdisjoint(usual_nemeses())
 
@@ -145,7 +140,7 @@ def test_a_round_has_few_faults_and_often_raft_with_churn():
 def test_each_recipe_is_a_deep_run_that_keeps_the_given_options(workload):
     given = {"kv": 6, "nemesis": ("all", "kill"), "known": "only/on/another/machine.toml"}
     accepted = (KnownAnomaly("server-crash", "text", "link", "2999-01-01"),)
-    for recipe in recipes(SearchTally(1, workload, given), usual_nemeses(), 20):
+    for recipe in recipes(RoundsTally(1, workload, given), usual_nemeses(), 20):
         spec = round_spec(RoundOrder(1, recipe, 100, given, accepted))
         assert (spec.deep, spec.vary_settings, spec.docker.kv, spec.accepted) == (True, True, 6, accepted)
         assert (spec.nemesis, spec.commit) == (recipe.nemeses, recipe.options.get("commit", "two-phase"))
@@ -155,12 +150,12 @@ def test_each_recipe_is_a_deep_run_that_keeps_the_given_options(workload):
 
 @pytest.mark.parametrize("workload", ["bank", "levels", "time-travel"])
 def test_a_workload_with_its_own_timestamps_gets_no_reads_at_the_safe_one(workload):
-    drawn = {each.options["read-from"] for each in recipes(SearchTally(1, workload, {}))}
+    drawn = {each.options["read-from"] for each in recipes(RoundsTally(1, workload, {}))}
     assert ("safe-ts" in drawn) == (workload == "bank")
 
 
 def test_an_old_release_gets_no_mode_that_it_lacks():
-    drawn = recipes(SearchTally(1, None, {"version": "v4.0.16"}))
+    drawn = recipes(RoundsTally(1, None, {"version": "v4.0.16"}))
     assert {each.options["commit"] for each in drawn} == {"two-phase", "mixed"}
 
 
@@ -169,7 +164,7 @@ def test_an_old_release_gets_no_mode_that_it_lacks():
 def test_a_round_with_a_verdict_and_a_new_state_is_varied(rare, code, is_varied):
     rounds = [Round(each, Recipe("counter", 1), ExitCode.VALID, reached={"merges": 4 + each % 4}) for each in range(9)]
     rounds.append(Round(9, Recipe("set", 1, ("clock",)), code, **rare))
-    workloads = Counter(each.workload for each in recipes(SearchTally(1, None, {}, rounds=rounds)))
+    workloads = Counter(each.workload for each in recipes(RoundsTally(1, None, {}, rounds=rounds)))
     assert not workloads["counter"]
     assert (160 < workloads["set"] < 240) if is_varied else not workloads["set"]
 
@@ -200,14 +195,14 @@ def test_crashes_are_grouped_by_their_place_and_other_anomalies_by_the_leading_o
     stale, lost = Anomaly("stale-read", [], "old"), Anomaly("lost-update", [], "gone")
     found = [[crash(1, 10), crash(2, 10)], [crash(3, 10), stale, lost], [crash(1, 20)], [stale]]
     results = [Results(valid=False, exit_code=1, verdicts=[Verdict("any", False, each)]) for each in found]
-    rounds = [Round(number, BANK, ExitCode.ANOMALY, symptoms_of(each)) for number, each in enumerate(results, 1)]
-    grouped = [(each.name, each.rounds) for each in findings_of(rounds, tmp_path)]
+    rounds = [Round(number, BANK, ExitCode.ANOMALY, findings_of(each)) for number, each in enumerate(results, 1)]
+    grouped = [(each.name, each.rounds) for each in grouped_findings(rounds, tmp_path)]
     assert grouped == [("server-crash", [1, 2]), ("stale-read", [2, 4]), ("server-crash", [3])]
 
 
 def test_the_summary_of_a_crash_has_its_message_and_source_line_but_no_backtrace():
-    (symptom,) = symptoms_of(Results(valid=False, exit_code=1, verdicts=[Verdict("any", False, [crash(1, 10)])]))
-    assert symptom.summary.endswith('no peer"] [location=src/peer.rs:10]')
+    (finding,) = findings_of(Results(valid=False, exit_code=1, verdicts=[Verdict("any", False, [crash(1, 10)])]))
+    assert finding.summary.endswith('no peer"] [location=src/peer.rs:10]')
 
 
 @pytest.mark.long
@@ -225,18 +220,19 @@ def test_only_a_few_unknown_rounds_may_pass(codes, code):
     assert code_of_rounds([Round(1, BANK, ExitCode(each)) for each in codes]) == code
 
 
-class Scripted(Machine):
+class Scripted(Worker):
     """A machine that answers each task at once, by a function of the test."""
 
     def __init__(self, answer):
+        super().__init__(None)
         self.answer = answer
         self.tasks = 0
 
-    def submit(self, work, task):
+    def submit(self, task):
         self.tasks += 1
         future = Future()
         try:
-            future.set_result(self.answer(task))
+            future.set_result(self.answer(*task.args))
         except (BrokenExecutor, EnvironmentFailure) as error:
             future.set_exception(error)
         return future
@@ -249,7 +245,7 @@ def with_bug(order):
     if recipe.options.get("commit") != "one-phase" or "kill" not in recipe.nemeses:
         return RoundResult(ended)
     ended.code = ExitCode.ANOMALY
-    ended.symptoms = [Symptom("stale-read", "", "a read is old")]
+    ended.findings = [Finding("stale-read", "", "a read is old")]
     content = io.BytesIO()
     with zipfile.ZipFile(content, "w") as archive:
         archive.writestr("scenario.toml", "")
@@ -259,7 +255,7 @@ def with_bug(order):
 
 
 def without_subnet(order):
-    return RoundResult(Round(order.number, order.recipe, ExitCode.ENVIRONMENT, [failure_symptom("subnet in use")]))
+    return RoundResult(Round(order.number, order.recipe, ExitCode.ENVIRONMENT, [failure_finding("subnet in use")]))
 
 
 def killed(order):
@@ -268,14 +264,16 @@ def killed(order):
 
 def searched(folder, machines, typed, tally=None):
     options = ExploreOptions(**fields_of(EXPLORE, typed))
-    RoundSearch(folder, tally or SearchTally(1, None, {}), options, POOL, ()).carry_out(machines)
-    return read_tally(folder)
+    tally = tally or RoundsTally(1, None, {}, nemeses=POOL)
+    carry_out(Rounds(folder, tally, None, ()), machines, limits_of(options))
+    return read_tally(folder, RoundsTally)
 
 
 @pytest.mark.long
 def test_a_search_names_what_a_bug_needs_and_keeps_ten_folders(tmp_path):
     tally = searched(tmp_path, [Scripted(with_bug), Scripted(with_bug)], {"runs": 200})
-    summary = summarise_search(tmp_path, tally, (*POOL, "stop"), ExitCode.ANOMALY)
+    tally.nemeses += ("stop",)
+    summary = summarise_search(tmp_path, tally, ExitCode.ANOMALY)
     (finding,) = summary.findings
     assert (summary.rounds, summary.untested) == (200, ["stop"])
     assert [each.trait for each in finding.shared] == ["--commit one-phase", "--nemesis kill"]
@@ -284,6 +282,13 @@ def test_a_search_names_what_a_bug_needs_and_keeps_ten_folders(tmp_path):
     assert finding.scenario in rounds_text(summary)
     assert [str(path.parent) for path in tmp_path.glob("*/data")] == finding.folders[:1]
     assert (tmp_path / finding.folders[-1] / "groups").read_text() == "1"
+
+
+def test_traits_that_chance_explains_are_not_listed():
+    rounds = [Round(1, recipe, ExitCode.VALID) for recipe in recipes(RoundsTally(1, None, {}), number=120)]
+    guesses = [shared_traits(rounds[at : at + failing], rounds[60:]) for failing in (1, 2, 3) for at in range(50)]
+    assert not any(guesses[:50])
+    assert sum(map(bool, guesses)) <= 5
 
 
 def test_a_continued_search_draws_what_an_unbroken_one_does(tmp_path):
@@ -295,7 +300,7 @@ def test_a_continued_search_draws_what_an_unbroken_one_does(tmp_path):
 def test_a_search_ends_at_its_first_anomaly_or_at_its_time_limit(tmp_path):
     tally = searched(tmp_path, [Scripted(with_bug)], {"until-found": True})
     assert [each.code for each in tally.rounds].index(ExitCode.ANOMALY) == len(tally.rounds) - 1
-    assert searched(tmp_path, [Scripted(with_bug)], {"time-limit": 1e-12, "runs": 5}) == tally
+    assert len(searched(tmp_path, [Scripted(with_bug)], {"time-limit": 1e-12, "runs": 5}).rounds) == 1
 
 
 @pytest.mark.parametrize(("answer", "attempts", "reason"), [(without_subnet, 3, "subnet"), (killed, 1, "killed")])
@@ -323,7 +328,7 @@ def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
     [
         ("", "WORKLOAD"),
         ("bank --kv 5", "--kv needs"),
-        ("bank --cluster sim --resume old", "--resume needs"),
+        ("bank --cluster sim --resume old", "--cluster differs"),
         ("--cluster docker:kept", "--cluster"),
         ("bnak --cluster docker", "bank"),
         ("--cluster docker --nodes 5", "--nodes needs"),
@@ -341,7 +346,7 @@ def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
 def test_wrong_input_is_refused_before_anything_starts(tmp_path, monkeypatch, words, named):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "old").mkdir()
-    write_tally(tmp_path / "old", SearchTally(1, None, {"nemesis": ("kill",), "staleness": 2.0}))
+    write_tally(tmp_path / "old", RoundsTally(1, None, {"nemesis": ("kill",), "staleness": 2.0}))
     (tmp_path / "damaged").mkdir()
     (tmp_path / "damaged" / TALLY).write_text("{}")
     with pytest.raises(UsageError, match=named):

@@ -2,36 +2,38 @@
 
 from __future__ import annotations
 
-import itertools
+import json
+import xml.etree.ElementTree as ET
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from pathlib import Path
 
-import msgspec
 import pytest
 
 from quorumquake.cluster.sim.states import STATES
-from quorumquake.harness.campaigns import search as searching
-from quorumquake.harness.campaigns.explore import Exploration
-from quorumquake.harness.campaigns.search import GENERATION, RunSearch, SearchTrial, try_run
-from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
-from quorumquake.harness.config.given_options import fields_of
+from quorumquake.harness.campaigns import trial
+from quorumquake.harness.campaigns.simulated import command, source
+from quorumquake.harness.campaigns.simulated.draw import GENERATION, RunSearch
+from quorumquake.harness.campaigns.trial import RunTrial, SimulatedTrial
+from quorumquake.harness.campaigns.workers import MANY, Worker
+from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.reports.many_runs import RunOutcome
-from quorumquake.reports.search import LiveSearch
 from quorumquake.workloads.parts.registry import WORKLOADS
 
 
-def search(fixed=(), **options):
-    return RunSearch(make_spec("append", nemesis="all", **{"seed": 3, **options}), frozenset(fixed))
+def search(fixed=(), workload="append", **options):
+    return RunSearch(make_spec(workload, nemesis="all", **{"seed": 3, **options}), frozenset(fixed), set(), [])
 
 
-def reached(spec, **states):
-    return SearchTrial(spec, ExitCode.VALID, reached={name.replace("_", "-"): count for name, count in states.items()})
+def generation(drawing, number=0, size=GENERATION):
+    return [drawing.spec(number * GENERATION + each) for each in range(size)]
 
 
 def test_runs_differ_and_leave_some_faults_out():
-    runs = search().generation()
-    assert len(runs) == GENERATION
+    runs = generation(search())
     assert len({spec.seed for spec in runs}) == GENERATION
     everything = set(search().base.nemesis)
     assert set().union(*(spec.nemesis for spec in runs)) == everything
@@ -44,90 +46,131 @@ def test_runs_differ_and_leave_some_faults_out():
 
 @pytest.mark.parametrize("workload", [name for name in WORKLOADS if name not in {"http", "placement", "raw"}])
 def test_all_workloads_accept_what_is_drawn(workload):
-    specs = RunSearch(make_spec(workload, nemesis="all", seed=3), frozenset()).generation(20)
+    specs = generation(search(workload=workload), size=20)
     assert [plan_run(spec).workload.name for spec in specs] == [workload] * 20
 
 
 def test_given_options_stay():
-    runs = search(
-        ["commit", "nodes", "option.keys"], commit="async", nodes=4, workload_options={"keys": 3}
-    ).generation()
+    runs = generation(search(["commit", "nodes", "option.keys"], commit="async", nodes=4, workload_options={"keys": 3}))
     assert {(spec.commit, spec.nodes, spec.workload_options["keys"]) for spec in runs} == {("async", 4, 3)}
     assert len({spec.workload_options["length"] for spec in runs}) > 1
 
 
 def test_runs_that_reach_new_states_are_changed_and_tried_again():
     steered, blind = search(), search()
-    for number, spec in enumerate(steered.generation()):
-        steered.merge(reached(spec, late_prewrite=1) if number == 7 else reached(spec))
-        blind.merge(reached(spec))
-    parent = search().generation()[7]
-    children = [spec for spec in steered.generation() if spec not in blind.generation()]
+    for number in range(GENERATION):
+        steered.merge(number, {"late-prewrite": 1} if number == 7 else {})
+        blind.merge(number, {})
+    assert generation(steered) == generation(blind)
+    parent = blind.spec(7)
+    children = [one for one, other in zip(generation(steered, 1), generation(blind, 1), strict=True) if one != other]
     assert len(children) > GENERATION // 4
     fields = parent.__dataclass_fields__
     for child in children:
         assert sum(getattr(child, field) != getattr(parent, field) for field in fields) <= 5
-    again = search()
-    for spec in again.generation():
-        again.merge(reached(spec))
-    assert again.generation() == blind.generation()
 
 
 @pytest.mark.long
 def test_a_trial_has_the_verdict_and_the_states():
-    trial = try_run(make_spec("append", seed=1, bug="skip-write-conflict", time_limit="10s", rate=40, nemesis="none"))
-    assert trial.code == ExitCode.ANOMALY
-    assert trial.found
-    assert trial.operations > 100
-    assert set(trial.reached) <= set(STATES)
+    spec = make_spec("append", seed=1, bug="skip-write-conflict", time_limit="10s", rate=40, nemesis="none")
+    outcome = SimulatedTrial(spec)()
+    assert (outcome.code, len(outcome.findings)) == (ExitCode.ANOMALY, 1)
+    assert outcome.measures["operations"] > 100
+    assert set(outcome.states) <= set(STATES)
 
 
 def test_a_run_that_fails_is_a_finding(monkeypatch):
-    monkeypatch.setattr(searching, "simulate_run", lambda _plan: 1 // 0)
-    trial = try_run(make_spec("append", seed=1))
-    assert (trial.code, trial.found) == (ExitCode.INTERNAL, "ZeroDivisionError")
+    monkeypatch.setattr(trial, "simulate_run", lambda _plan: 1 // 0)
+    outcome = SimulatedTrial(make_spec("append", seed=1))()
+    assert (outcome.code, outcome.findings[0].name) == (ExitCode.INTERNAL, "ZeroDivisionError")
 
 
 @pytest.fixture
-def quick(monkeypatch):
-    """Trials that take no time, with a finding in every 40th run."""
-    numbers = itertools.count(1)
+def explore(tmp_path, monkeypatch, capsys):
+    """The command with trials that take no time, and a finding in every 40th. Returns its exit code and its JSON."""
 
-    def trial(spec):
-        next(numbers)
-        found = spec.seed % 40 == 0
-        return SearchTrial(
-            spec, ExitCode(found), "lost-update" * found, "", 10, 1, {"late-prewrite": spec.seed % 99 + 1}
-        )
+    def simulate(self):
+        seed = self.spec.seed
+        findings = [Finding("lost-update", "", "")] if seed % 40 == 0 else []
+        counts = {"operations": self.spec.latency, "unknown": 1}
+        states = {"late-prewrite": seed % 99 + 1}
+        return RunOutcome(ExitCode(len(findings)), "", "", "lost", measures=counts, findings=findings, states=states)
 
-    monkeypatch.setattr("quorumquake.harness.campaigns.explore.try_run", trial)
-    monkeypatch.setattr(
-        "quorumquake.harness.campaigns.explore.run_one", lambda spec: RunOutcome(0, str(spec.seed), "", "")
-    )
-    return numbers
+    class Stopped(Worker):
+        """A worker that Ctrl-C stops after ``left`` runs."""
 
+        def poll(self, future):
+            outcome = super().poll(future)
+            self.left -= outcome is not None
+            if self.left < 0:
+                raise KeyboardInterrupt
+            return outcome
 
-def explored(workers, **options):
-    given = {name.replace("_", "-"): value for name, value in options.items()}
-    with ThreadPoolExecutor(1) as reporter, ThreadPoolExecutor(workers) as executor:
-        exploration = Exploration(search(), ExploreOptions(**fields_of(EXPLORE, given)), reporter)
-        with LiveSearch(exploration.summary) as live:
-            assert exploration.carry_out(executor, live) is None
-    return exploration.summary
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(SimulatedTrial, "carry_out", simulate)
+    monkeypatch.setattr(RunTrial, "carry_out", lambda self: RunOutcome(0, f"runs/append/{self.spec.seed}", "", ""))
+    monkeypatch.setattr(source, "_shortest", lambda spec, _: spec)
+    monkeypatch.setattr(command, "processes", lambda **_: ThreadPoolExecutor(1))
 
+    def call(*words, threads=1, stopped_after=None):
+        with ThreadPoolExecutor(threads) as executor:
+            worker = Worker(executor, MANY) if stopped_after is None else Stopped(executor, MANY)
+            worker.left = stopped_after
+            monkeypatch.setattr(command, "workers", lambda *_, **__: nullcontext([worker]))
+            code = guarded(lambda: invoke(["explore", *map(str, words), "--format", "json"]))
+        printed = capsys.readouterr()
+        return code, json.loads(printed.out) if printed.out else printed.err
 
-def test_the_result_does_not_depend_on_the_number_of_workers(quick):
-    one, many = explored(1, runs=230), explored(7, runs=230)
-    assert one.runs == 230
-    assert one.findings
-    assert msgspec.json.encode(one) == msgspec.json.encode(many)
-
-
-def test_until_found_stops_at_the_first_finding(quick):
-    one, many = explored(1, until_found=True), explored(5, until_found=True)
-    assert msgspec.json.encode(one) == msgspec.json.encode(many)
-    assert [finding.number for finding in one.findings] == [one.runs]
+    return call
 
 
-def test_a_time_limit_ends_the_search_after_a_whole_generation(quick):
-    assert explored(2, time_limit=0.001).runs == GENERATION
+SEARCH = ("append", "--seed", 3)
+
+
+def result(summary):
+    return {name: value for name, value in summary.items() if name != "folder"}
+
+
+def test_the_result_does_not_depend_on_the_number_of_workers(explore):
+    (_, one), (_, many) = explore(*SEARCH, "--runs", 120), explore(*SEARCH, "--runs", 120, threads=7)
+    assert one["runs"] == 120
+    assert one["findings"]
+    assert result(one) == result(many)
+
+
+def test_until_found_stops_at_the_first_finding(explore):
+    (_, one), (_, many) = explore(*SEARCH, "--until-found"), explore(*SEARCH, "--until-found", threads=5)
+    assert result(one) == result(many)
+    assert [finding["number"] for finding in one["findings"]] == [one["runs"]]
+
+
+def test_a_time_limit_ends_the_search_after_a_whole_generation(explore):
+    assert explore(*SEARCH, "--time-limit", "1ms")[1]["runs"] == GENERATION
+
+
+def test_after_ctrl_c_a_search_goes_on_as_an_unbroken_one_would(explore):
+    options = (*SEARCH, "--commit", "async", "--workload-opt", "keys=3")
+    _, whole = explore(*options, "--runs", 130)
+    _, begun = explore(*options, stopped_after=70)
+    assert (begun["runs"], begun["interrupted"]) == (70, True)
+    code, continued = explore("--resume", begun["folder"], "--runs", 60, "--junit", "junit.xml")
+    assert (code, result(continued)) == (ExitCode.ANOMALY, result(whole))
+    cases = ET.parse("junit.xml").getroot()
+    assert {case.get("name"): len(case) for case in cases} == {"lost-update": 1, "explore": 0}
+    assert invoke(["report", begun["folder"]]) == ExitCode.VALID
+    assert "lost-update" in Path(begun["folder"], "report.html").read_text()
+
+
+@pytest.mark.parametrize(
+    "words", [("--commit", "async"), ("bank",), ("--cluster", "docker"), ("--seed", 4), ("--kv", 4)]
+)
+def test_a_continued_search_keeps_its_options(explore, words):
+    _, begun = explore(*SEARCH, "--runs", 1)
+    code, message = explore("--resume", begun["folder"], *words)
+    assert (code, str(words[0]) in message) == (ExitCode.USAGE, True)
+
+
+def test_a_search_needs_no_folder(explore):
+    Path("runs").touch()
+    code, summary = explore(*SEARCH, "--runs", 2)
+    assert (code, summary["runs"], summary["folder"]) == (ExitCode.VALID, 2, "")

@@ -1,7 +1,7 @@
 """The table of planted bugs, and the tally of runs without a bug."""
 
 import json
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 
 import pytest
 
@@ -11,6 +11,7 @@ from quorumquake.harness.campaigns import selftest as selftesting
 from quorumquake.harness.campaigns import soak as soaking
 from quorumquake.harness.campaigns.selftest import selftest
 from quorumquake.harness.campaigns.soak import soak
+from quorumquake.harness.campaigns.workers import ThisThread
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import read_scenario
@@ -21,7 +22,7 @@ from quorumquake.reports.selftest import PlantedBugRow
 def test_selftest_updates_the_rows_of_the_bugs_that_it_tested(tmp_path, capsys, monkeypatch):
     table = tmp_path / "table.md"
     assert selftest(["conflict-with-itself"], None, tmp_path, table) == ExitCode.VALID
-    monkeypatch.setattr(selftesting, "processes", lambda **_: ThreadPoolExecutor(1))  # which begins at once
+    monkeypatch.setattr(selftesting, "workers", lambda **_: nullcontext([ThisThread()]))  # which begins at once
     monkeypatch.setattr(selftesting, "find", lambda name: (PlantedBugRow(name, "", "", "", "G1a", runs=1), None))
     table.write_text("# Bugs\n\n" + table.read_text().replace("`G1a`", "not found"))
     assert selftest(["old-primary-asked"], "json", None, table) == ExitCode.VALID
@@ -43,7 +44,7 @@ def test_selftest_refuses_unknown_bugs():
 @pytest.fixture
 def short_soak(monkeypatch):
     """Let soak carry out short runs of one workload in this process, where a test can plant a bug."""
-    monkeypatch.setattr(soaking, "processes", lambda **_: ThreadPoolExecutor(1))
+    monkeypatch.setattr(soaking, "workers", lambda **_: nullcontext([ThisThread()]))
     monkeypatch.setattr(soaking, "_draw", lambda _, seed: make_spec("bank", seed=seed, nemesis="none", time_limit=3))
 
 

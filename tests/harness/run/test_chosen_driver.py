@@ -10,7 +10,8 @@ from quorumquake.harness.campaigns.compare import _other_options
 from quorumquake.harness.campaigns.gate import _runs, read_gate
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
-from quorumquake.harness.campaigns.rounds.tally import SearchTally, write_tally
+from quorumquake.harness.campaigns.rounds.tally import RoundsTally
+from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.check.stored_run import read_spec, write_spec
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.cli.commands import _spec_for_replay
@@ -120,7 +121,7 @@ def test_no_garbage_is_collected_if_the_tap_cannot_recognise_transactions():
 
 
 def test_a_search_draws_only_rounds_that_the_driver_can_run():
-    tally = SearchTally(1, None, {"driver": "mine"})
+    tally = RoundsTally(1, None, {"driver": "mine"})
     for number in range(10):
         plan_run(round_spec(RoundOrder(number, draw_recipe(tally, number, ()), 90, tally.given)))
 
@@ -155,7 +156,7 @@ def test_no_file_of_options_starts_a_program(tmp_path, capsys, started, *, key, 
 def test_no_stored_run_or_search_starts_a_program(tmp_path, capsys, started, key, command):
     folder = stored(tmp_path / "run", planned(driver=None))
     folder.spec.write_text(json.dumps(json.loads(folder.spec.read_text()) | {key: "theirs", "client": ""}))
-    write_tally(tmp_path, SearchTally(1, None, {key: "theirs"}))
+    write_tally(tmp_path, RoundsTally(1, None, {key: "theirs"}))
     assert guarded(lambda: invoke(command.split())) == ExitCode.USAGE
     assert "runs code" in capsys.readouterr().err
     assert not started

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from quorumquake.checkers.run.reads import find_reads, measure_reads, quantile
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.harness.campaigns.batch import run_one
 from quorumquake.harness.campaigns.gate import run_gate
+from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INVOKE, OK, Op
@@ -122,7 +122,7 @@ def test_a_quantile_of_counted_times_is_that_of_their_list(times, share):
 )
 def test_short_and_long_runs_have_the_measures_of_their_reads(tmp_path, options):
     usual = {"seed": 1, "nemesis": "none", "time_limit": 20, "rate": 25, "staleness": "1s"}
-    outcome = run_one(make_spec("bank", read_from="mixed", out=tmp_path, **usual, **options))
+    outcome = RunTrial(make_spec("bank", read_from="mixed", out=tmp_path, **usual, **options))()
     assert outcome.code == ExitCode.VALID
     folder = Path(outcome.folder)
     assert (len(list(folder.glob("epochs/*/summary.json"))) > 2) == ("epoch_size" in options)

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_PART
-from quorumquake.harness.campaigns.rounds.tally import TALLY, read_tally
+from quorumquake.harness.campaigns.rounds.tally import RoundsTally
+from quorumquake.harness.campaigns.tally import TALLY, read_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.run.scenario import read_scenario
@@ -67,14 +68,14 @@ def test_a_crash_on_a_worker_is_kept_after_ctrl_c_and_does_not_spoil_the_next_ro
     assert (shell.folder / crash["report"]).is_file()
     folder = shell.folder / summary["folder"]
     repeated = read_scenario(shell.folder / crash["scenario"], {}).spec
-    assert repeated.seed == read_tally(folder).rounds[0].recipe.seed
+    assert repeated.seed == read_tally(folder, RoundsTally).rounds[0].recipe.seed
     assert repeated.vary_settings
     assert {fault.kind for fault in repeated.faults} == {"client-kill"}
 
     done = shell.run("explore", "--resume", summary["folder"], "--runs", "1", "--round-time", "10s", limit_s=900)
     assert done.returncode == ExitCode.ANOMALY, done.stdout + done.stderr
     assert crash["scenario"] in done.stdout
-    first, second = read_tally(folder).rounds
+    first, second = read_tally(folder, RoundsTally).rounds
     assert second.code in (ExitCode.VALID, ExitCode.UNKNOWN), done.stdout  # a slow machine shows too little
     assert second.testing_s
     assert second.settings != first.settings

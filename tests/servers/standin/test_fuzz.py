@@ -11,6 +11,7 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.tikv.clients.client_go.build import compile_program, find_go
+from quorumquake.harness.campaigns.fuzz import search
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.steps import INITIAL, Trace
@@ -26,12 +27,16 @@ def traces_in(folder):
     return msgspec.json.Decoder(Trace).decode_lines(file.read_bytes())
 
 
+def no_shrinking():
+    search.SHRINK_S = 0
+
+
 def repeat(standin, folder, text, pessimistic=()):
     (folder / "program.json").write_bytes(msgspec.json.encode(program_of(text, pessimistic)))
     return quorumquake("fuzz", "program.json", "--cluster", standin.url, "--concurrency", "3", cwd=folder)
 
 
-def test_the_search_runs_the_calls_that_the_stand_in_has_until_ctrl_c(standin, tmp_path):
+def test_the_search_runs_the_calls_that_the_stand_in_has_until_ctrl_c_and_can_be_continued(standin, tmp_path):
     words = ["fuzz", "--cluster", standin.url, "--seed", "1", "--format", "json", "--junit", "junit.xml"]
     command = ["env", "--default-signal=INT", sys.executable, "-m", "quorumquake", *words]
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as run:
@@ -45,6 +50,16 @@ def test_the_search_runs_the_calls_that_the_stand_in_has_until_ctrl_c(standin, t
     assert {"get", "put", "lock", "commit", "hold"} <= result["steps"].keys()
     assert (tmp_path / "junit.xml").exists()
     assert not (tmp_path / ".hypothesis").exists()
+
+    again = ("fuzz", "--resume", result["folder"], "--time-limit", "1s", "--format", "json")
+    refused = quorumquake(*again, cwd=tmp_path)
+    assert (refused.returncode, "--cluster again" in refused.stderr) == (ExitCode.USAGE, True), refused.stderr
+    before = {trace.program for trace in traces_in(tmp_path)}
+    done = quorumquake(*again, "--cluster", standin.url, cwd=tmp_path, prepare=no_shrinking)
+    continued = json.loads(done.stdout)
+    assert (continued["seed"], continued["interrupted"]) == (1, False), done.stderr
+    assert continued["drawn"] > result["drawn"]
+    assert {trace.program for trace in traces_in(tmp_path)} > before
 
 
 def test_faults_reach_the_requests_that_they_name(standin, tmp_path):

@@ -1,0 +1,82 @@
+"""The folder of ``fuzz``: its result, its findings, and the tally from which ``--resume`` continues."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+
+from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, Count, Tally, read_tally
+from quorumquake.harness.core.steps import Trace
+from quorumquake.harness.history.run_folder import REPORT, read_json, write_whole
+from quorumquake.reports.fuzz import render_fuzz
+from quorumquake.reports.fuzz_result import FuzzResult
+
+TRACES: Final = "programs.jsonl"
+
+
+class Form(msgspec.Struct, frozen=True):
+    """A step on the way to a shrunk program. Later programs that fail alike with these kinds are the same finding.
+
+    Attributes:
+        finding: the position of that finding among those that are shrunk.
+    """
+
+    rule: str
+    by_library: bool
+    kinds: frozenset[str]
+    finding: Count
+
+
+class FuzzTally(Tally, kw_only=True):
+    """A search for programs so far. ``drawn`` counts its batches.
+
+    Attributes:
+        result: the findings and the statistics, without a verdict.
+        unshrunk: the failed programs for which a stopped search had no time.
+        seconds: how long each drawn program took, if it had no order to the servers.
+        stuck_by_chance: how many programs had a stuck call that did not show again. They are no findings.
+        client_ended: whether client-go has crashed.
+    """
+
+    result: FuzzResult
+    forms: list[Form] = msgspec.field(default_factory=list)
+    unshrunk: list[Trace] = msgspec.field(default_factory=list)
+    seconds: list[float] = msgspec.field(default_factory=list)
+    stuck_by_chance: Count = 0
+    client_ended: bool = False
+    search: Literal["programs"] = "programs"
+    schema_version: Literal[2] = 2
+
+    def __post_init__(self) -> None:
+        shrunk = sum(each.is_shrunk for each in self.result.findings)
+        if any(form.finding >= shrunk for form in self.forms):
+            raise ValueError("a form belongs to no finding")
+
+
+def write_result(folder: Path, result: FuzzResult) -> None:
+    """Write a result into ``folder``, as JSON and as a page."""
+    write_whole(folder / FUZZ_RESULT, msgspec.json.encode(result))
+    write_whole(folder / REPORT, render_fuzz(result).encode())
+
+
+def read_result(folder: Path) -> FuzzResult:
+    """Read the result in a folder of ``fuzz``. A search that still runs, or was killed, counts as interrupted.
+
+    Raises:
+        UsageError: the result is damaged.
+    """
+    result = read_json(folder / FUZZ_RESULT, FuzzResult, "the result of fuzz")
+    tally = read_tally(folder, FuzzTally) if result is None or (folder / TALLY).exists() else None
+    if tally and (result is None or _progress(tally.result) != _progress(result)):
+        result = tally.result
+        result.interrupted = True
+        result.conclude((), client_ended=tally.client_ended)
+    assert result is not None
+    result.locate(folder)
+    return result
+
+
+def _progress(result: FuzzResult) -> tuple[int, list[str]]:
+    return result.drawn, [each.signature for each in result.findings]

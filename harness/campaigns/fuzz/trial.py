@@ -1,0 +1,70 @@
+"""Programs of ``fuzz`` as a trial of another campaign."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from quorumquake.harness.campaigns.fuzz.command import run_fuzz
+from quorumquake.harness.campaigns.fuzz.session import MissingCallError
+from quorumquake.harness.campaigns.fuzz.tally import write_result
+from quorumquake.harness.campaigns.trial import Trial
+from quorumquake.harness.check.findings import failure_finding
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
+from quorumquake.harness.core.finding import UNKNOWN, Finding
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.reports.fuzz_result import FuzzResult
+from quorumquake.reports.many_runs import RunOutcome
+
+
+@dataclass(frozen=True)
+class ProgramTrial(Trial):
+    """Repeats the program in ``file`` on a cluster, or searches for programs if it is None.
+
+    Attributes:
+        options: those of ``quorumquake fuzz``, by name.
+        accepted: the entries of ``--known``, whose file another machine may lack.
+        will_move: whether the folder will move, so that its files must name each other by relative paths.
+    """
+
+    file: Path | None
+    options: Mapping[str, Any]
+    accepted: Sequence[KnownAnomaly] = ()
+    will_move: bool = False
+
+    def carry_out(self) -> RunOutcome:
+        """Start the cluster, run the programs, and write their folder."""
+        try:
+            result = run_fuzz(self.file, self.options, self.accepted)
+        except MissingCallError as error:  # the user did not choose the program
+            raise EnvironmentFailure(str(error)) from None
+        outcome = outcome_of_programs(result)
+        if self.will_move:
+            result.locate(Path())
+            write_result(Path(outcome.folder), result)
+        return outcome
+
+
+def outcome_of_programs(result: FuzzResult) -> RunOutcome:
+    """Return the outcome of ``fuzz``, with the findings that cause its exit code."""
+    code = ExitCode(result.exit_code)
+    listed = result.listed()
+    findings = [each.finding for each in listed if each.code == code != ExitCode.VALID]
+    if code == ExitCode.ENVIRONMENT:
+        findings = [failure_finding(result.failure)]
+    elif not findings and code not in (ExitCode.VALID, ExitCode.INTERRUPTED):
+        findings = [Finding(UNKNOWN, result.headline, result.headline)]
+    summary = " ".join(each.finding.summary for each in listed) or f"Programs: {result.facts()['programs']}."
+    anomalies = [each.finding.name for each in listed]
+    return RunOutcome(
+        code,
+        result.folder,
+        result.headline,
+        summary,
+        anomalies,
+        took_s=result.took_s,
+        known=result.known,
+        findings=findings,
+    )

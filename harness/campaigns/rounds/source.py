@@ -1,0 +1,116 @@
+"""The trials of a search on real servers: draws a round for each idle machine, and records the rounds that end."""
+
+from __future__ import annotations
+
+import io
+import zipfile
+from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from quorumquake.harness.campaigns.loop import Counted, Source, WorkerFailure
+from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s, states_of
+from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, run_round
+from quorumquake.harness.campaigns.rounds.summary import anomaly_groups, deserves_folder, why_no_data
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, RoundsTally
+from quorumquake.harness.campaigns.tally import write_tally
+from quorumquake.harness.campaigns.workers import ProcessKilled, Worker
+from quorumquake.harness.core.errors import ExitCode, describe
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.history.kept_data import keep_no_data
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.reports.console import say
+from quorumquake.reports.many_runs import verdict_of
+
+_FAILED_STARTS: Final = 3  # in a row; then a machine gets no further round
+
+
+class Rounds(Source[RoundResult]):
+    """Draws the rounds that follow those of a tally, and adds them to it.
+
+    Args:
+        folder: the folder of the search.
+        tally: the search so far.
+        length_s: the length of each round; None adapts it to the overhead.
+        accepted: the entries of ``--known``.
+    """
+
+    def __init__(
+        self, folder: Path, tally: RoundsTally, length_s: float | None, accepted: tuple[KnownAnomaly, ...]
+    ) -> None:
+        self._folder = folder
+        self._tally = tally
+        self._length_s = length_s
+        self._accepted = accepted
+        self._failed_starts: Counter[Worker] = Counter()
+
+    def draw(self, worker: Worker) -> Callable[[], RoundResult]:
+        """Draw and announce the next round."""
+        tally = self._tally
+        tally.drawn += 1
+        recipe = draw_recipe(tally, tally.drawn, tally.nemeses)
+        length_s = self._length_s or next_length_s(tally.rounds)
+        where = f" on {worker.address}" if worker.address else ""
+        words = [recipe.workload]
+        if recipe.workload != PROGRAMS:
+            words += ["--nemesis", ",".join(recipe.nemeses) or "none", *recipe.choices()]
+        say(f"round {tally.drawn}{where}, {length_s:g} s: {' '.join(words)}")
+        scratch = None if worker.address else str(self._folder)
+        groups = anomaly_groups(tally.rounds)
+        return partial(
+            run_round, RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, groups)
+        )
+
+    def record(self, place: int, outcome: RoundResult, worker: Worker) -> Counted:
+        """Add a round that has begun to the tally, and give up a machine on which none begins."""
+        del place
+        ended = outcome.ended
+        if ended.code == ExitCode.INTERRUPTED:
+            return Counted.NOT
+        has_begun = ended.code != ExitCode.ENVIRONMENT or outcome.archive  # without servers it says nothing on TiKV
+        if has_begun:
+            self._record(outcome)
+        else:
+            say(f"round {ended.number} did not begin: {ended.findings[0].summary}")
+        self._failed_starts[worker] = 0 if ended.testing_s or not ended.findings else self._failed_starts[worker] + 1
+        if self._failed_starts[worker] >= _FAILED_STARTS:
+            raise WorkerFailure(f"{_FAILED_STARTS} rounds in a row did not begin: {ended.findings[0].summary}")
+        if not has_begun:
+            return Counted.NOT
+        return Counted.FOUND if ended.code == ExitCode.ANOMALY else Counted.ENDED
+
+    def record_loss(self, place: int, error: Exception) -> None:
+        """Give the machine up."""
+        del place
+        hint = "; `quorumquake cluster clean` removes its cluster" if isinstance(error, ProcessKilled) else ""
+        raise WorkerFailure(describe(error)[0] + hint)
+
+    def save(self) -> None:
+        """Write the tally."""
+        write_tally(self._folder, self._tally)
+
+    def _record(self, result: RoundResult) -> None:
+        """Add a round to the tally, keep its run folder if a finding needs it, and print its verdict."""
+        ended = result.ended
+        earlier = list(self._tally.rounds)
+        self._tally.rounds.append(ended)  # first, so that a full disk cannot hide an anomaly
+        if result.archive and deserves_folder(ended, earlier):
+            with zipfile.ZipFile(io.BytesIO(result.archive)) as archive:
+                archive.extractall(self._folder / result.folder_name)
+            ended.folder = result.folder_name
+            kept = RunFolder(self._folder / ended.folder)
+            if kept.data.exists() and (reason := why_no_data(ended.findings, anomaly_groups(earlier))):
+                keep_no_data(kept, reason)  # another machine has found the same meanwhile
+        self._announce_end(ended, earlier)
+
+    def _announce_end(self, ended: Round, earlier: Sequence[Round]) -> None:
+        new_states = count(len(states_of(ended).difference(*map(states_of, earlier))), "new state")
+        faults = count(sum(ended.faults.values()), "verified fault")
+        say(f"round {ended.number}: {verdict_of(ended.code)}; {faults}, {new_states}")
+        for finding in ended.findings:
+            say(f"  {finding.name}: {printable(finding.summary)}")
+        if ended.folder:
+            say(f"  kept in {self._folder / ended.folder}")

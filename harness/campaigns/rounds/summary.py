@@ -1,0 +1,159 @@
+"""Adds up the rounds of a search: groups them by their findings, and compares each group with the valid rounds."""
+
+from __future__ import annotations
+
+import math
+import shlex
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from quorumquake.harness.campaigns.rounds.draw import states_of
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, RoundsTally
+from quorumquake.harness.core.errors import ExitCode, worst_code
+from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.history.run_folder import REPORT, SCENARIO
+from quorumquake.reports.known import entries_of
+from quorumquake.reports.many_runs import verdict_of
+from quorumquake.reports.rounds import RoundsFinding, RoundsSummary, SharedTrait
+
+Key = tuple[str, str, str]  # of a finding
+
+_UNKNOWN_ONE_IN: Final = 5  # rounds may be unknown in a valid search
+_TRAITS: Final = 6  # the most that a finding names
+_BY_CHANCE: Final = 0.05  # the accepted risk that a finding names a trait which has nothing to do with it
+_FOLDERS_OF_ANOMALY: Final = 10  # different bugs can cause the same anomaly
+_FOLDERS_OF_OTHERS: Final = 2
+
+
+def code_of_rounds(rounds: Sequence[Round]) -> ExitCode:
+    """Return the worst exit code of the rounds, but let a few unknown rounds pass."""
+    codes = [each.code for each in rounds]
+    if _UNKNOWN_ONE_IN * codes.count(ExitCode.UNKNOWN) <= len(codes):
+        codes = [code for code in codes if code != ExitCode.UNKNOWN]
+    return worst_code(codes)
+
+
+def summarise_search(folder: Path, tally: RoundsTally, code: ExitCode, *, interrupted: bool = False) -> RoundsSummary:
+    """Add up the rounds of a search that ends with the exit code ``code``."""
+    rounds = tally.rounds
+    reached: Counter[str] = Counter()
+    faults: Counter[str] = Counter()
+    for each in rounds:
+        reached.update(each.reached)
+        faults.update(each.faults)
+    judged = [each for each in rounds if each.has_verdict]
+    tested = {name for each in judged for name in each.recipe.nemeses if name not in each.unverified}
+    return RoundsSummary(
+        folder=str(folder),
+        seed=tally.seed,
+        exit_code=code,
+        rounds=len(rounds),
+        verdicts=dict(Counter(verdict_of(each.code) for each in rounds)),
+        testing_s=round(sum(each.testing_s for each in rounds), 1),
+        overhead_s=round(sum(each.overhead_s for each in rounds), 1),
+        states=len({state for each in rounds for state in states_of(each)}),
+        reached=dict(reached),
+        faults=dict(faults.most_common()),
+        untested=[name for name in tally.nemeses if name not in tested],
+        findings=grouped_findings(rounds, folder),
+        known=entries_of(each.known for each in rounds),
+        interrupted=interrupted,
+    )
+
+
+def _grouped(rounds: Sequence[Round]) -> dict[Key, list[Round]]:
+    """Return the rounds that have each finding."""
+    groups: dict[Key, list[Round]] = {}
+    for each in rounds:
+        for key in dict.fromkeys(finding.key for finding in each.findings):
+            groups.setdefault(key, []).append(each)
+    return groups
+
+
+def anomaly_groups(rounds: Sequence[Round]) -> frozenset[Key]:
+    """Return the key of each finding of the invalid rounds."""
+    return frozenset(_grouped([each for each in rounds if each.code == ExitCode.ANOMALY]))
+
+
+def why_no_data(findings: Sequence[Finding], earlier_groups: frozenset[Key]) -> str:
+    """Return why an invalid round keeps no data of its servers; empty if it is the first of a group."""
+    if all(each.key in earlier_groups for each in findings):
+        return "an earlier round of the search had the same finding"
+    return ""
+
+
+def deserves_folder(ended: Round, earlier: Sequence[Round]) -> bool:
+    """Return whether a round has a finding of which the earlier rounds have kept too few run folders."""
+    kept = _grouped([each for each in earlier if each.folder])
+    most = _FOLDERS_OF_ANOMALY if ended.code == ExitCode.ANOMALY else _FOLDERS_OF_OTHERS
+    return any(len(kept.get(key, ())) < most for key in _grouped([ended]))
+
+
+def grouped_findings(rounds: Sequence[Round], folder: Path) -> list[RoundsFinding]:
+    """Return each different finding with its rounds, anomalies first. ``folder`` is that of the search."""
+    valid = [each for each in rounds if each.code == ExitCode.VALID]
+    findings = []
+    for key, failing in _grouped(rounds).items():
+        # A round's report and bug report are about its first finding.
+        shown = min(failing, key=lambda each, key=key: (not each.folder, each.findings[0].key != key))
+        finding = next(each for each in shown.findings if each.key == key)
+        report = folder / shown.folder / REPORT
+        scenario, repeat = _how_to_repeat(shown, finding, folder)
+        findings.append(
+            RoundsFinding(
+                name=finding.name,
+                code=worst_code(each.code for each in failing),
+                summary=finding.summary,
+                rounds=sorted(each.number for each in failing),
+                shared=shared_traits(failing, valid),
+                scenario=scenario,
+                repeat=repeat,
+                report=str(report) if shown.folder and report.exists() else "",
+                folders=[str(folder / each.folder) for each in failing if each.folder],
+                signature=key[1],
+                folder=str(folder / shown.folder / Path(finding.program).parent) if shown.folder else "",
+                recognised=finding.recognised,
+            )
+        )
+    return sorted(findings, key=lambda finding: finding.code != ExitCode.ANOMALY)
+
+
+def _how_to_repeat(ended: Round, finding: Finding, folder: Path) -> tuple[str, str]:
+    """Return the scenario or the program that repeats a round's finding, and the command; empty if there is none."""
+    if not ended.folder or (ended.recipe.workload == PROGRAMS and not finding.program):
+        return "", ""
+    file = str(folder / ended.folder / (finding.program or SCENARIO))
+    words = ["fuzz", file, *finding.cluster_options] if finding.program else ["run", "--scenario", file]
+    return file, shlex.join(["quorumquake", *words])
+
+
+def shared_traits(failing: Sequence[Round], valid: Sequence[Round]) -> list[SharedTrait]:
+    """Return what all failing rounds have and most valid rounds lack, unless chance explains that; the rarest first.
+
+    This is Fisher's exact test, with Bonferroni's correction for the number of traits that the rounds have.
+    """
+    in_failing = Counter(trait for each in failing for trait in _traits(each))
+    in_valid = Counter(trait for each in valid for trait in _traits(each))
+    ways = math.comb(len(failing) + len(valid), len(failing))
+
+    def is_telling(trait: str) -> bool:
+        chance = math.comb(len(failing) + in_valid[trait], len(failing)) / ways
+        return 2 * in_valid[trait] <= len(valid) and chance * len(in_failing | in_valid) <= _BY_CHANCE
+
+    shared = [trait for trait, rounds in in_failing.items() if rounds == len(failing) and is_telling(trait)]
+    return [SharedTrait(trait, in_valid[trait]) for trait in sorted(shared, key=in_valid.__getitem__)[:_TRAITS]]
+
+
+def _traits(ended: Round) -> list[str]:
+    """Return a phrase for each thing that a round drew or reached. The likelier causes of a finding come first."""
+    recipe = ended.recipe
+    return [
+        f"workload {recipe.workload}",
+        *(f"--nemesis {name}" for name in recipe.nemeses),
+        *recipe.choices(),
+        *(f"fault {state}" for state in ended.faults if state not in recipe.nemeses),
+        *(f"reached {row}" for row, times in ended.reached.items() if times),
+        *ended.settings,
+    ]

@@ -1,0 +1,65 @@
+"""The tally of a simulated search. It names runs by their numbers, because the seed gives each of them again."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+
+from quorumquake.harness.campaigns.tally import Count, Tally
+from quorumquake.harness.core.errors import ExitCode, worst_code
+from quorumquake.harness.history.run_folder import REPORT, SCENARIO
+from quorumquake.reports.search import SearchSummary
+
+
+class SmallestRun(msgspec.Struct):
+    """The run with the fewest operations that had a finding.
+
+    Attributes:
+        number: its number in the search, from 0.
+        folder: the path of the finding's run folder, from that of the search; empty if there is none.
+        is_shrunk: whether that folder has a shrunk run.
+    """
+
+    number: Count
+    operations: int
+    folder: str = ""
+    is_shrunk: bool = False
+
+
+class SimulatedTally(Tally, kw_only=True):
+    """Everything that ``--resume`` needs to go on as an unbroken search would.
+
+    Attributes:
+        states: the rare states that runs have reached, each with the magnitude of its count.
+        parents: the numbers of the runs that reached a new one.
+        smallest: by the name of the finding.
+    """
+
+    summary: SearchSummary
+    states: set[tuple[str, int]] = msgspec.field(default_factory=set)
+    parents: list[Count] = msgspec.field(default_factory=list)
+    smallest: dict[str, SmallestRun] = msgspec.field(default_factory=dict)
+    search: Literal["simulated"] = "simulated"
+    schema_version: Literal[2] = 2
+
+    def locate(self, folder: Path) -> None:
+        """Let the summary name its files as they are reached from here, given the search's ``folder``."""
+        self.summary.folder = str(folder)
+        for finding in self.summary.findings:
+            if (kept := self.smallest.get(finding.name)) and kept.folder:
+                path = Path(os.path.normpath(folder / kept.folder))
+                finding.report = str(path / REPORT)
+                if kept.is_shrunk:
+                    finding.command = shlex.join(["quorumquake", "run", "--scenario", str(path / SCENARIO)])
+
+    @property
+    def code(self) -> ExitCode:
+        """The worst exit code of the findings. Without any, the search is valid if most of its runs are."""
+        summary = self.summary
+        if summary.findings:
+            return worst_code(finding.code for finding in summary.findings)
+        return ExitCode.VALID if 2 * summary.verdicts.get("valid", 0) > summary.runs else ExitCode.UNKNOWN

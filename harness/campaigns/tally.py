@@ -1,0 +1,151 @@
+"""What all searches keep in their folders, so that ``--resume`` can continue them."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Annotated, Any, Final, TypeVar
+
+import msgspec
+
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
+from quorumquake.harness.config.given_options import cluster_in, read_options
+from quorumquake.harness.config.option_table import Option
+from quorumquake.harness.config.options import RUN, RUNNING_CODE
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, read_json
+
+TALLY: Final = "tally.json"
+FUZZ_RESULT: Final = "fuzz.json"
+ROUNDS: Final = "rounds"
+RUNS_IN_MEMORY: Final = "simulated"
+PROGRAMS: Final = "programs"
+_MAY_CHANGE: Final = ("known", "only-new", "subnet", "debug-info")  # with --resume; the trials stay comparable
+
+Count = Annotated[int, msgspec.Meta(ge=0)]
+
+
+class Tally(msgspec.Struct):
+    """The part of ``tally.json`` that every search has.
+
+    Attributes:
+        workload: the workload of all trials; None if the search draws it, or has none.
+        given: the options that the user has fixed for all trials.
+        drawn: how far the search has drawn; a continued one draws what follows.
+    """
+
+    seed: Count
+    workload: str | None
+    given: dict[str, Any]
+    drawn: Count = 0
+
+
+T = TypeVar("T", bound=Tally)
+
+
+class _Kind(msgspec.Struct):
+    seed: int  # which the tally of ``soak`` lacks
+    search: str = ROUNDS
+
+
+def kind_of_search(folder: Path) -> str:
+    """Return ``ROUNDS``, ``RUNS_IN_MEMORY`` or ``PROGRAMS``; empty if the folder has no sound tally."""
+    found = read_if_sound(folder / TALLY, _Kind)
+    return found.search if found else ""
+
+
+def cluster_to_continue(folder: Path, typed: str | None) -> str:
+    """Return the cluster on which ``explore`` continues a search. Raise a UsageError if it is not the typed one."""
+    kind = kind_of_search(folder)
+    if kind == PROGRAMS:
+        raise UsageError(f"{folder} has a search for programs: continue it with `quorumquake fuzz --resume`")
+    cluster = SIMULATED if kind == RUNS_IN_MEMORY else NEW_IN_DOCKER
+    if kind and typed not in (None, cluster):
+        raise UsageError(f"--cluster differs from the search in {folder}: omit it, or begin a new search")
+    return cluster
+
+
+def search_folder_at(path: Path) -> Path | None:
+    """Return the folder of the search that ``path`` names, or a finding of ``fuzz`` in it; None if there is none."""
+    folder = path.parent if path.name in (TALLY, FUZZ_RESULT, "program.json") and path.is_file() else path
+    if folder.resolve().name.startswith("finding-") and folder.is_dir():
+        folder = Path(os.path.normpath(folder / ".."))
+    is_search = (folder / FUZZ_RESULT).is_file() or kind_of_search(folder) or "Z-seed" in folder.name
+    return folder if is_search and any((folder / name).is_file() for name in (TALLY, FUZZ_RESULT)) else None
+
+
+def read_tally(folder: Path, type_: type[T]) -> T:
+    """Read the tally in the folder of a search. Raise a UsageError if it is missing or damaged."""
+    tally = read_json(folder / TALLY, type_, "the tally of a search")
+    if tally is None and (folder / FUZZ_RESULT).exists():
+        raise UsageError(f"{folder} has no {TALLY}: fuzz repeated a file there, or was too old to keep one")
+    if tally is None:
+        raise UsageError(f"--resume needs the folder of a search, and {folder} has no {TALLY}")
+    return tally
+
+
+def write_tally(folder: Path, tally: Tally) -> None:
+    """Write the tally atomically into the folder of its search. Raises EnvironmentFailure."""
+    RunFolder.write_json(folder / TALLY, tally)
+
+
+def continued(
+    folder: Path, type_: type[T], fixed: Mapping[str, Option], typed: Mapping[str, Any], workload: str | None = None
+) -> T:
+    """Read a tally for ``--resume``, with the options in ``fixed`` as the search had them.
+
+    A folder may be somebody else's, so it can neither start a program nor aim the search at a running cluster.
+
+    Raises:
+        UsageError: the tally is missing or damaged, or the command line contradicts it.
+    """
+    tally = read_tally(folder, type_)
+    changed = {name: typed[name] for name in _MAY_CHANGE if name in typed}
+    tally.given = read_options(tally.given | changed, fixed, f"{folder / TALLY}: ")
+    for name, placeholder in RUNNING_CODE.items():
+        if name in tally.given and name not in typed:
+            raise UsageError(f"the search in {folder} had --{name}, which runs code: give --{name} {placeholder} again")
+    if "cluster" in tally.given and not cluster_in(tally.given).new_servers and "cluster" not in typed:
+        raise UsageError(
+            f"the search in {folder} had a running cluster, which a folder cannot name: give --cluster again"
+        )
+    before = {**tally.given, "seed": tally.seed}
+    differing = [f"--{name}" for name in (*fixed, "seed") if name in typed and typed[name] != before.get(name)]
+    if workload not in (None, tally.workload):
+        differing.append(f"the workload {workload}")
+    if differing:
+        raise UsageError(f"{differing[0]} differs from the search in {folder}: omit it, or begin a new search")
+    return tally
+
+
+def new_folder(command: str, seed: int, typed: Mapping[str, Any]) -> Path:
+    """Create the folder of a search below ``--out``. Raises EnvironmentFailure."""
+    return RunFolder.create(Path(typed.get("out", RUN["out"].default)), command, f"seed{seed}").path
+
+
+@contextmanager
+def reserved(folder: Path) -> Iterator[None]:
+    """Reserve the folder of a search, so that no second command overwrites its tally.
+
+    Raises:
+        UsageError: there is no such folder.
+        EnvironmentFailure: another command has reserved the folder.
+    """
+    try:
+        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    except OSError as error:
+        raise UsageError(f"{folder} is not the folder of a search: {error.strerror}") from None
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        os.close(descriptor)
+        raise EnvironmentFailure(f"the search in {folder} is still running: wait for its end") from None
+    except OSError:
+        pass  # some network file systems cannot lock a folder
+    try:
+        yield
+    finally:
+        os.close(descriptor)

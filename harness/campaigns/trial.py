@@ -1,0 +1,151 @@
+"""A trial is a run, or programs of ``fuzz`` on a cluster. Whatever happens to it becomes an outcome with findings."""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from collections import Counter
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+
+from quorumquake.checkers.evidence import merge
+from quorumquake.checkers.run.coverage import Coverage
+from quorumquake.checkers.run.outline import compared_reads
+from quorumquake.checkers.run.reads import measure_reads
+from quorumquake.checkers.run.stats import Stats
+from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.check.findings import failure_finding, findings_of
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import ExitCode, UsageError, describe
+from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.op import WORKLOAD_ERROR
+from quorumquake.harness.core.verdict import code_of
+from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE
+from quorumquake.harness.history.history import History
+from quorumquake.harness.run.live import simulate_run
+from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.run import Finished, run
+from quorumquake.harness.run.stored import judge
+from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.reports.statistics import measure, overview
+from quorumquake.reports.wording import first_finding, headline, incident_summary, incident_words, summary
+
+INTERRUPTED_OUTCOME: Final = RunOutcome(
+    ExitCode.INTERRUPTED, "", "The run did not end", "The run was interrupted before its end."
+)
+
+
+class Trial(ABC):
+    """One attempt to break a promise. It is picklable, so any worker can call it."""
+
+    def __call__(self) -> RunOutcome:
+        """Carry it out. Whatever fails becomes a part of the outcome, and so does an interruption."""
+        begun = time.monotonic()
+        try:
+            outcome = self.carry_out()
+        except KeyboardInterrupt:
+            return INTERRUPTED_OUTCOME
+        except Exception as error:  # noqa: BLE001 (the other trials go on)
+            return self.failed(error)
+        return msgspec.structs.replace(outcome, took_s=outcome.took_s or time.monotonic() - begun)
+
+    @abstractmethod
+    def carry_out(self) -> RunOutcome:
+        """Carry it out, or raise the error that prevents that."""
+
+    def failed(self, error: Exception) -> RunOutcome:
+        """Return the outcome after an error."""
+        return failed_outcome(error)
+
+
+def failed_outcome(error: Exception, heading: str = "The run did not begin") -> RunOutcome:
+    """Return the outcome of a trial that an error kept from its verdict."""
+    text, code = describe(error)
+    return RunOutcome(code, "", heading, text, findings=[failure_finding(text)])
+
+
+@dataclass(frozen=True)
+class RunTrial(Trial):
+    """A run with a folder and a report."""
+
+    spec: RunSpec
+
+    def carry_out(self) -> RunOutcome:
+        """Record, check and report the run."""
+        finished = run(plan_run(self.spec))
+        if finished.code == ExitCode.INTERRUPTED:
+            return msgspec.structs.replace(INTERRUPTED_OUTCOME, folder=str(finished.folder.path))
+        results = finished.results
+        seen = overview(finished.history, self.spec.concurrency)
+        reads = compared_reads(finished.history, self.spec.zones, results) or {}
+        text = finished.failure
+        if not text and results.anomalies():
+            told = incident_summary(results) if incident_words(results) else ""
+            text = f"{told} {first_finding(results)}".lstrip()
+        return RunOutcome(
+            code=finished.code,
+            folder=str(finished.folder.path),
+            headline=headline(results),
+            summary=text or summary(results, seen, names_faults=False),
+            anomalies=results.anomaly_names(),
+            faults=dict(Counter(fault.kind for fault in seen.causes if fault.verified)),
+            measures=measure(finished.history, seen) | measure_reads(reads),
+            known=results.known,
+            assumed=results.assumptions(),
+            reach=results.reach,
+            left_out=results.left_out,
+            info_errors=_info_errors(finished),
+            findings=findings_of(results),
+        )
+
+
+def _info_errors(finished: Finished) -> dict[str, int]:
+    if finished.folder.is_long:
+        return finished.results.details_of(Stats.name)["errors"]["info"]
+    return dict(Counter(str(op.error_word) for op in finished.history.ops(INFO_CODE) if op.is_regular and op.error))
+
+
+@dataclass(frozen=True)
+class SimulatedTrial(Trial):
+    """A simulated run that leaves no folder. It has at most one finding, and none if it is unknown.
+
+    Its measures are the numbers of ``operations`` and of ``unknown`` outcomes.
+    """
+
+    spec: RunSpec
+
+    def carry_out(self) -> RunOutcome:
+        """Simulate and judge the run."""
+        plan = plan_run(self.spec)
+        history = simulate_run(plan)
+        results = judge(history, self.spec)
+        # One run may prove little, because its faults last long. The search as a whole has enough operations.
+        valid = merge([verdict for verdict in results.verdicts if verdict.checker != Coverage.name])
+        findings = findings_of(results)[:1] if valid is False else []
+        if not findings and (mistake := _mistake_in(history)):
+            raise UsageError(mistake)
+        of_clients = history.type[history.process >= 0]
+        counts = {"operations": of_clients == INVOKE_CODE, "unknown": of_clients == INFO_CODE}
+        return RunOutcome(
+            code_of(valid),
+            folder="",
+            headline="",
+            summary=first_finding(results) if findings and results.anomalies() else "",
+            measures={name: int(each.sum()) for name, each in counts.items()},
+            findings=findings,
+            states=dict(facilities_of(plan.cluster).reached),
+        )
+
+    def failed(self, error: Exception) -> RunOutcome:
+        """Name the finding after the exception, which is a bug of the harness or of the workload."""
+        outcome = failed_outcome(error)
+        outcome.findings = [Finding(type(error).__name__, "", outcome.summary)]
+        return outcome
+
+
+def _mistake_in(history: History) -> str:
+    """Return the first error in the code of the workload itself; empty if there is none."""
+    errors = (op.error for op in history.ops(INFO_CODE) if op.error_word == WORKLOAD_ERROR)
+    return next((str(error[-1]) for error in errors if isinstance(error, list)), "")

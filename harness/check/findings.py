@@ -1,0 +1,92 @@
+"""Turns the results of a run into findings, and decides which anomalies are of the same sort."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import CRASHES, FAILED, SIGNATURE, UNKNOWN, Finding, crash_signature
+from quorumquake.harness.core.known import without_numbers
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.reports.wording import leading_first, note_of
+
+WRONG_DATA: Final = "wrong data"
+# The checkers whose anomalies are not about the data that TiKV gave to the clients.
+_OF_OTHER_MATTERS: Final = frozenset(
+    ("client-anomaly", "client-errors", "client-library", "settling", "upgrade", "recovery", "placement")
+)
+_SUMMARY: Final = 1_000  # characters
+_BACKTRACE: Final = re.compile(r" \[backtrace=.*?(?= \[location=|$)")
+
+
+def sort_of(anomaly: Anomaly) -> str:
+    """Return a phrase that is the same for the anomalies that one bug is likely to cause.
+
+    A lost write shows as a stale read, a lost update or a wrong total, so all wrong data is of one sort.
+    """
+    if anomaly.name in CRASHES:
+        return f"{anomaly.name} {crash_signature(anomaly.explanation)}".rstrip()
+    checkers = ANOMALIES[anomaly.name].checkers if anomaly.name in ANOMALIES else ""
+    if checkers == "change-feed":
+        return "a wrong change feed"
+    return anomaly.name if checkers in _OF_OTHER_MATTERS else WRONG_DATA
+
+
+def anomalies_by_sort(results: Results) -> dict[str, Anomaly]:
+    """Return the leading anomaly of each sort. Those that make the run invalid come first, and accepted ones last."""
+    found: dict[str, Anomaly] = {}
+    for anomaly in [*_proved(results), *leading_first(results), *results.accepted()]:
+        found.setdefault(sort_of(anomaly), anomaly)
+    return found
+
+
+def findings_of(results: Results) -> list[Finding]:
+    """Return why a run is not valid; nothing if it is valid, or was interrupted without an anomaly.
+
+    An invalid run has one finding for each sort of anomaly, and one more for each known bug among them.
+    """
+    if results.exit_code in (ExitCode.VALID, ExitCode.INTERRUPTED):
+        return []
+    found: dict[tuple[str, str], Finding] = {}
+    for anomaly in _proved(results):
+        finding = finding_of(anomaly)
+        found.setdefault((sort_of(anomaly), finding.key[-1]), finding)
+    if found:
+        return list(found.values())
+    if results.failure and results.valid is not False:
+        return [failure_finding(results.failure)]
+    return [_unexplained(results)]
+
+
+def finding_of(anomaly: Anomaly) -> Finding:
+    """Return the finding that this anomaly leads."""
+    text = " ".join(anomaly.explanation.removeprefix(f"{anomaly.name}: ").split())
+    signature = crash_signature(text) if anomaly.name in CRASHES else ""
+    summary = printable(_BACKTRACE.sub("", text), _SUMMARY)
+    return Finding(anomaly.name, signature, summary, recognised=anomaly.recognised or None)
+
+
+def failure_finding(error: str) -> Finding:
+    """Return the finding of a trial that ended with this error message."""
+    return Finding(FAILED, without_numbers(error)[:SIGNATURE], printable(" ".join(error.split()), _SUMMARY))
+
+
+def _proved(results: Results) -> list[Anomaly]:
+    """Return the anomalies that make a run invalid, the leading one first."""
+    names = {each.name for verdict in results.verdicts if verdict.valid is False for each in verdict.anomalies}
+    return [each for each in leading_first(results) if each.name in names]
+
+
+def _unexplained(results: Results) -> Finding:
+    """Return the finding of a run that is unknown, or invalid without an explained anomaly."""
+    deciding = [each for each in results.verdicts if each.valid == results.valid]
+    notes = "; ".join(f"{each.checker}: {note_of(each)}" for each in deciding)
+    signature = " ".join([*(each.checker for each in deciding), without_numbers(notes)[:SIGNATURE]])
+    # A mistake of a client library makes a run unknown by default.
+    labels = {anomaly.recognised or None for each in deciding for anomaly in each.anomalies}
+    recognised = labels.pop() if len(labels) == 1 and all(each.anomalies for each in deciding) else None
+    name = "anomaly" if results.valid is False else UNKNOWN
+    return Finding(name, signature, printable(notes, _SUMMARY), recognised=recognised)

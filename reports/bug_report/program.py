@@ -1,0 +1,74 @@
+"""Collects the facts and the files for a bug report on a finding of ``fuzz``."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from quorumquake.checkers.store.programs import CRASH, STUCK
+from quorumquake.harness.config.options import CERTIFICATES, RUN
+from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.reports.bug_report.facts import Servers, expectation, named_lines, setting_lines
+from quorumquake.reports.bug_report.markdown import IssueFacts
+from quorumquake.reports.bug_report.redaction import REMOVED, without_secrets
+from quorumquake.reports.bug_report.trackers import TIKV, Tracker, library_tracker, server_tracker
+from quorumquake.reports.fuzz import setting_of, step_table
+from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
+from quorumquake.reports.wording import describe_anomaly
+
+_OF_ACCESS: Final = {f"--{name}": RUN[name].type.metavar for name in CERTIFICATES}
+_HIDDEN_CRASH: Final = "A server ended by itself. Its message is left out."
+
+
+def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_cluster: bool) -> IssueFacts:
+    """Return the facts on a finding, or on the crashes that no program explains if it is None."""
+    try:
+        servers = msgspec.convert(result.servers, Servers)
+    except msgspec.ValidationError:
+        servers = Servers()
+    commits = {f"commit of {role}": listed(hashes) for role, hashes in servers.git_hashes.items() if hashes}
+    versions = {"TiKV": listed(result.versions), "client-go": result.client or "not recorded", **commits}
+    name = finding.anomaly if finding else CRASH
+    reasons = [finding.violation.explanation] if finding else result.loose_crashes()
+    verdict = [describe_anomaly(name)[0], *([_HIDDEN_CRASH] if hides_cluster and name == CRASH else reasons)]
+    what = [f"{Path(finding.folder).name}/program.json"] if finding else ["--seed", str(result.seed)]
+    return IssueFacts(
+        versions=named_lines(versions),
+        machine=named_lines(servers.machine or {"servers": "not recorded"}),
+        command=shlex.join(["quorumquake", "fuzz", *what, *_public_options(result.cluster_options)]),
+        settings=[] if hides_cluster else without_secrets(setting_lines(servers)),
+        shrunk=None,
+        expected=expectation(Results(), Anomaly(name, [], "")),
+        verdict=without_secrets([*verdict, *([f"It showed {finding.frequency}."] if finding else [])]),
+        hides_cluster=hides_cluster,
+        program=_program_lines(finding, hides_cluster=hides_cluster) if finding else [],
+    )
+
+
+def _public_options(words: list[str]) -> list[str]:
+    """Return the options of a cluster with placeholders for the paths of certificates."""
+    return without_secrets([_OF_ACCESS.get(before, word) for before, word in zip(["", *words], words, strict=False)])
+
+
+def _program_lines(finding: FuzzFinding, *, hides_cluster: bool) -> list[str]:
+    """Return the table of a program's steps. Errors may quote the bounds of a cluster's regions."""
+    if hides_cluster:
+        outcomes = tuple(msgspec.structs.replace(each, error=each.error and REMOVED) for each in finding.trace.outcomes)
+        finding = msgspec.structs.replace(finding, trace=msgspec.structs.replace(finding.trace, outcomes=outcomes))
+    table = step_table(finding)
+    who, call = (max(len(row[column]) for row in table) for column in (1, 2))
+    rows = [f"{row[0]:>3} {row[1]:<{who}} {row[2]:<{call}}  {row[3]}".rstrip() for row in table]
+    return without_secrets([setting_of(finding), *rows])
+
+
+def program_tracker(result: FuzzResult, finding: FuzzFinding | None) -> Tracker:
+    """Return where the report on a finding belongs, or that on the crashes without a program if it is None."""
+    if finding is None or finding.anomaly == CRASH:
+        return server_tracker(result.crashes[0].partition(" ")[0], {}) if result.crashes else TIKV
+    if finding.violation.by_library:
+        return library_tracker("client-go")
+    return TIKV._replace(doubt="client-go") if finding.anomaly == STUCK else TIKV

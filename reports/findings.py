@@ -1,0 +1,74 @@
+"""The list of findings that each search shows: first lines on the terminal, tests for JUnit, and a page."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
+from quorumquake.harness.core.text import printable
+from quorumquake.reports.terminal import Page
+
+_WIDTH: Final = 68  # of a line beside its status, on a terminal of 80 columns
+_STATUSES: Final = ("new", FAILED, UNKNOWN, "known", "accepted")  # in the order of the list
+_PLACE: Final = re.compile(r"(.*) \[location=(?:.*/)?(.*)\]")
+
+
+class ListedFinding(NamedTuple):
+    """A finding with all trials of a search that had it.
+
+    Attributes:
+        code: the exit code that it causes.
+        where: a phrase such as ``in 3 rounds``.
+        repeat: the command that repeats it; empty if there is none.
+        folder: the folder with its evidence; empty if the search has kept none.
+        is_accepted: whether ``--known`` or ``--only-new`` accepts it.
+    """
+
+    finding: Finding
+    code: ExitCode
+    where: str
+    repeat: str = ""
+    folder: str = ""
+    is_accepted: bool = False
+
+    @property
+    def status(self) -> str:
+        """One of ``_STATUSES``. A finding that only resembles a known bug is new."""
+        name, _, known = self.finding.key
+        if self.is_accepted:
+            return "accepted"
+        if known:
+            return "known"
+        if name == UNKNOWN:
+            return UNKNOWN
+        return "new" if name != FAILED and self.code in (ExitCode.VALID, ExitCode.ANOMALY, ExitCode.UNKNOWN) else FAILED
+
+    @property
+    def rank(self) -> int:
+        """Its place in a list, by its status: new findings come first."""
+        return _STATUSES.index(self.status)
+
+    @property
+    def title(self) -> str:
+        """The finding in a few words, the most telling first."""
+        name, signature, _ = self.finding.key
+        if name in (FAILED, UNKNOWN):
+            return self.finding.summary
+        if name not in CRASHES or not signature:
+            return signature or name
+        placed = _PLACE.fullmatch(signature)
+        return f"{name} at {placed[2]}: {placed[1]}" if placed else f"{name}: {signature}"
+
+
+def new_first(findings: Iterable[ListedFinding]) -> list[ListedFinding]:
+    """Sort findings by their status, and keep the order within each."""
+    return sorted(findings, key=lambda each: each.rank)
+
+
+def add_finding_lines(page: Page, findings: Sequence[ListedFinding]) -> None:
+    """Add one line for each finding, new ones first."""
+    for each in new_first(findings):
+        page.verbatim(each.status, f"{printable(each.title, _WIDTH - len(each.where) - 2)}, {each.where}")

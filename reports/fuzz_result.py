@@ -1,0 +1,262 @@
+"""What ``quorumquake fuzz`` has found, as in ``fuzz.json``, and its verdict."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding, crash_signature, quoted_line
+from quorumquake.harness.core.known import KnownAnomaly, Recognition
+from quorumquake.harness.core.steps import Trace
+from quorumquake.harness.core.text import count, length, listed
+from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
+from quorumquake.reports.findings import ListedFinding
+from quorumquake.reports.known import entries_of
+from quorumquake.reports.wording import describe_anomaly
+
+_OF_LIBRARY: Final = {"fail": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN, "ignore": ExitCode.VALID}
+
+
+class FuzzFinding(msgspec.Struct):
+    """A shrunk program that breaks a rule.
+
+    Attributes:
+        shown: how many of the ``repeated`` runs broke the rule again. There are none if the search had to stop.
+        found_s: when the search first met it.
+        partly_shrunk: whether shrinking ran out of time. The signature says so, since it may have needless kinds.
+        programs: how many failures of the search belong to it.
+        anomaly: the name of the rule; ``wrong-retry`` if the call that broke it had lost an answer.
+        signature: that call, the anomaly, and the kinds of all steps. ``--known`` compares its texts with it.
+        known: the bug report by which ``--known`` accepts it.
+        exit_code: the exit code that it causes.
+        recognised: the bug of docs/findings.md that it matches or resembles.
+    """
+
+    trace: Trace
+    violation: Violation
+    shown: int
+    repeated: int
+    found_s: float = 0.0
+    partly_shrunk: bool = False
+    programs: int = 1
+    anomaly: str = ""
+    signature: str = ""
+    folder: str = ""
+    known: str = ""
+    exit_code: int = ExitCode.ANOMALY
+    recognised: Recognition | None = None
+
+    def __post_init__(self) -> None:
+        steps = self.violation.steps
+        if not all(0 < step <= len(self.trace.rows()) for step in steps):
+            raise ValueError("a finding names a step that its program lacks")
+        call = self.trace.rows()[steps[0] - 1][1].call if steps else "program"
+        self.anomaly = self.violation.anomaly_in(self.trace)
+        blamed = "client-go" if self.violation.by_library else "TiKV"
+        if self.anomaly == STUCK:
+            blamed = "TiKV or client-go"
+        if self.partly_shrunk:
+            blamed += ", partly shrunk"
+        kinds = " ".join(sorted(self.trace.program.kinds)) if self.repeated else "not shrunk"
+        self.signature = f"{self.anomaly} in {call} by {blamed} [{kinds}]"
+
+    @property
+    def heading(self) -> str:
+        """The anomaly in words, and who is to blame."""
+        by = " of client-go" if self.violation.by_library else ""
+        return describe_anomaly(self.anomaly)[0] + by + (f" (known: {self.known})" if self.known else "")
+
+    @property
+    def frequency(self) -> str:
+        """A phrase that says in how many repetitions and programs the finding showed."""
+        return f"again in {self.shown} of {count(self.repeated, 'repetition')}; in {count(self.programs, 'program')}"
+
+    @property
+    def is_shrunk(self) -> bool:
+        """Whether a continued search keeps it. It examines the other failed programs again."""
+        return self.repeated > 0 or self.anomaly == CRASH
+
+    @property
+    def match(self) -> str:
+        """The id of the known bug that its record proves; empty if there is none."""
+        return self.listed_as().key[-1]
+
+    def listed_as(self, cluster_options: Sequence[str] = ()) -> Finding:
+        """Return it as a finding of any campaign. There a crash has the signature of its panic."""
+        explanation = self.violation.explanation
+        signature = crash_signature(explanation) if self.anomaly == CRASH else self.signature
+        program = f"{Path(self.folder).name}/program.json"
+        return Finding(self.anomaly, signature, explanation, program, tuple(cluster_options), self.recognised)
+
+
+class FuzzResult(msgspec.Struct):
+    """The result of the command, as in ``fuzz.json``.
+
+    Attributes:
+        cluster_options: the options that choose the same cluster again.
+        versions: those of the stores.
+        left_out: the kinds of steps that no program had, each with the reason.
+        drawn: the programs of the search, without those for shrinking.
+        judged: those of them whose closing read succeeded.
+        median_s: how long one took that had no order to the servers.
+        steps: how many steps of each kind succeeded.
+        errors: why programs did not run to their end, and how often.
+        crashes: a sentence for each server that crashed. That ends the search.
+        failure: any other reason why it ended early.
+        added_settings: this and the next two fields say how the servers' settings differ from the user's files.
+        client: the version of client-go.
+        servers: the commits, the machine and the settings, for a bug report.
+        accepted_crashes: those of ``crashes`` that have no program, and that ``--known`` accepts.
+    """
+
+    cluster: str
+    seed: int
+    folder: str
+    client_anomalies: str
+    cluster_options: list[str]
+    headline: str = ""
+    exit_code: int = ExitCode.UNKNOWN
+    findings: list[FuzzFinding] = []
+    known: list[AcceptedAnomaly] = []
+    versions: list[str] = []
+    left_out: dict[str, str] = {}
+    drawn: int = 0
+    judged: int = 0
+    median_s: float = 0.0
+    took_s: float = 0.0
+    steps: dict[str, int] = {}
+    errors: dict[str, int] = {}
+    crashes: list[str] = []
+    failure: str = ""
+    interrupted: bool = False
+    warnings: list[str] = []
+    added_settings: list[str] = []
+    overridden_settings: list[str] = []
+    overridden_pd_settings: list[str] = []
+    client: str = ""
+    servers: dict[str, Any] = {}
+    accepted_crashes: list[str] = []
+
+    def locate(self, folder: Path) -> None:
+        """Let the result name its files as they are reached from here, given its ``folder``."""
+        self.folder = str(folder)
+        for number, finding in enumerate(self.findings, start=1):
+            name = Path(finding.folder).name
+            finding.folder = str(folder / (name if name.startswith("finding-") else f"finding-{number}"))
+
+    def repeat_command(self, finding: FuzzFinding) -> str:
+        """Return the command that repeats a finding."""
+        return shlex.join(["quorumquake", "fuzz", str(Path(finding.folder) / "program.json"), *self.cluster_options])
+
+    def loose_crashes(self) -> list[str]:
+        """Return one of ``crashes`` for each different panic that no program explains."""
+        explained = {each.listed_as().signature for each in self.findings if each.anomaly == CRASH}
+        loose = {crash_signature(each): each for each in reversed(self.crashes)}
+        return [each for each in self.crashes if each in loose.values() and crash_signature(each) not in explained]
+
+    def listed(self) -> list[ListedFinding]:
+        """Return each finding once, also the crashes without a program."""
+        found = [
+            ListedFinding(
+                each.listed_as(self.cluster_options),
+                ExitCode(each.exit_code),
+                f"in {count(each.programs, 'program')}",
+                self.repeat_command(each),
+                each.folder,
+                is_accepted=bool(each.known),
+            )
+            for each in self.findings
+        ]
+        for crash in self.loose_crashes():
+            is_accepted = crash in self.accepted_crashes
+            code = ExitCode.VALID if is_accepted else ExitCode.ANOMALY
+            finding = Finding(CRASH, crash_signature(crash), crash)
+            found.append(ListedFinding(finding, code, "no program", "", self.folder, is_accepted))
+        return found
+
+    def _accept(self, entries: Sequence[KnownAnomaly], *, only_new: bool) -> None:
+        """Mark the accepted findings and crashes, and fill ``known``. An entry for a run's panic also counts here."""
+        for entry in entries:
+            described = [
+                each
+                for each in self.findings
+                if entry.describes(each.anomaly, each.signature)
+                or (each.anomaly == CRASH and entry.describes(CRASH, as_in_a_run(each.violation.explanation)))
+            ]
+            crashes = [each for each in self.loose_crashes() if entry.describes(CRASH, as_in_a_run(each))]
+            examples = [
+                Anomaly(entry.anomaly, [], text) for text in (*(each.signature for each in described), *crashes)
+            ]
+            self.known.append(AcceptedAnomaly.of(entry, len(examples), [] if entry.expired else examples))
+            if not entry.expired:
+                self.accepted_crashes += crashes
+                for each in described:
+                    each.known = entry.label
+        for each in self.findings:
+            if only_new and each.recognised and each.match and not each.known:
+                self.known.append(
+                    AcceptedAnomaly.of_shipped(each.recognised, 1, [Anomaly(each.anomaly, [], each.signature)])
+                )
+                each.known = self.known[-1].label
+        self.warnings += filter(None, (entry.warning() for entry in entries_of([self.known])))
+
+    def conclude(
+        self,
+        entries: Sequence[KnownAnomaly],
+        *,
+        client_ended: bool,
+        only_new: bool = False,
+        is_continued_after_crash: bool = False,
+    ) -> None:
+        """Apply ``--known``, ``--only-new`` and ``--client-anomalies``, and set ``exit_code`` and ``headline``.
+
+        ``client_ended`` says that the client crashed, so the result cannot be valid.
+        """
+        self._accept(entries, only_new=only_new)
+        for each in self.findings:
+            code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
+            each.exit_code = ExitCode.VALID if each.known else code
+        new = [each for each in self.findings if not each.known]
+        anomalies = sum(each.exit_code == ExitCode.ANOMALY for each in new)
+        has_new_crash = any(each.finding.name == CRASH and not each.is_accepted for each in self.listed())
+        is_cut_short = self.crashes and not is_continued_after_crash
+        ends = (  # the worst first
+            (has_new_crash, ExitCode.ANOMALY, "Anomaly found: a server crashed"),
+            (anomalies, ExitCode.ANOMALY, f"Anomaly found: {count(anomalies, 'program')} broke a promise"),
+            (self.failure, ExitCode.ENVIRONMENT, f"Failed: {self.failure}"),
+            (self.interrupted, ExitCode.INTERRUPTED, "Interrupted"),
+            (is_cut_short, ExitCode.UNKNOWN, "Unknown: a known crash ended the search; avoid it with --without"),
+            (client_ended, ExitCode.UNKNOWN, "Unknown: client-go crashed; see client.log"),
+            (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
+            (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),
+            (not self.steps, ExitCode.UNKNOWN, "Unknown: no step succeeded"),
+            (True, ExitCode.VALID, "Valid: no anomaly found" + (" but the accepted ones" if self.findings else "")),
+        )
+        self.exit_code, self.headline = next((int(code), words) for holds, code, words in ends if holds)
+
+    def facts(self) -> dict[str, str]:
+        """Return summary texts by label: the cluster, the programs judged, what was skipped, crashes and warnings."""
+        reasons: dict[str, list[str]] = {}
+        for kind, reason in self.left_out.items():
+            reasons.setdefault(reason, []).append(kind)
+        facts = {
+            "cluster": f"{self.cluster}, TiKV {listed(self.versions)}",
+            "programs": f"{self.judged:,} of {self.drawn:,} judged in {length(round(self.took_s) * 10**9)}; the median"
+            f" took {self.median_s:.2f} s; seed {self.seed}",
+            "not run": "; ".join(f"{times} times: {error}" for error, times in self.errors.items()),
+            "left out": "; ".join(f"{listed(kinds)} ({reason})" for reason, kinds in reasons.items()),
+            "crash": " ".join(self.loose_crashes()),
+            "warning": "; ".join(self.warnings),
+        }
+        return {name: text for name, text in facts.items() if text}
+
+
+def as_in_a_run(crash: str) -> str:
+    """Return a sentence of ``fuzz`` on a crash in the words of a run, so that one entry of ``--known`` fits both."""
+    return "(exit code 1): " + quoted_line(crash).replace(" [location=", " [backtrace=] [location=")

@@ -1,0 +1,69 @@
+"""What CI systems and the page of ``explore`` show of a search, whether it was simulated or real."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import quote
+
+from quorumquake.harness.core.errors import ExitCode, worst_code
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.verdict import AcceptedAnomaly
+from quorumquake.harness.history.run_folder import REPORT
+from quorumquake.reports.findings import ListedFinding, new_first
+from quorumquake.reports.html import render_page
+from quorumquake.reports.many_runs import RunOutcome
+
+
+class SearchOverview(NamedTuple):
+    """The verdict and the findings of a search.
+
+    Attributes:
+        folder: the folder of the search; empty if it has none.
+        facts: further lines, by their labels.
+        known: the entries of ``--known``, with what they have accepted in all trials.
+    """
+
+    folder: str
+    seed: int
+    headline: str
+    code: ExitCode
+    findings: Sequence[ListedFinding]
+    facts: Mapping[str, str]
+    known: Sequence[AcceptedAnomaly] = ()
+
+    def outcomes(self) -> dict[str, RunOutcome]:
+        """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
+        outcomes: dict[str, RunOutcome] = {}
+        for each in new_first(self.findings):
+            # A search may pass with a few unknown trials.
+            if not each.is_accepted and (each.code != ExitCode.UNKNOWN or self.code == ExitCode.UNKNOWN):
+                name = printable(each.title, 200) + (
+                    f" (known: {each.finding.key[-1]})" if each.finding.key[-1] else ""
+                )
+                label = each.finding.recognised.sentence if each.finding.recognised else ""
+                text = " ".join(filter(None, (label, each.finding.summary)))
+                outcomes[name] = RunOutcome(each.code, str(_report_folder(each) or ""), f"{name}, {each.where}", text)
+        is_explained = outcomes and worst_code(each.code for each in outcomes.values()) == self.code
+        summary = "; ".join(f"{name}: {text}" for name, text in self.facts.items())
+        code = ExitCode.VALID if is_explained else self.code
+        return {**outcomes, "explore": RunOutcome(code, "", self.headline, summary, known=list(self.known))}
+
+    def render(self, index: str) -> str:
+        """Return the page for the folder of the search. ``index`` is the address of its runs' index, if it has one."""
+        findings = [(each, self._link_to(each)) for each in new_first(self.findings)]
+        return render_page("search", self.headline, self.code, search=self, findings=findings, index=index)
+
+    def _link_to(self, finding: ListedFinding) -> str:
+        folder = _report_folder(finding)
+        return "./" + quote(os.fsencode(os.path.relpath(folder / REPORT, self.folder))) if folder else ""
+
+
+def _report_folder(listed: ListedFinding) -> Path | None:
+    """Return the folder with the report on a finding. All findings of one ``fuzz`` share a report."""
+    if not listed.folder:
+        return None
+    folder = Path(listed.folder).parent if listed.finding.program else Path(listed.folder)
+    return folder if os.path.isfile(folder / REPORT) else None  # noqa: PTH113 (it never raises)

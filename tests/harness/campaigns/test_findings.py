@@ -1,0 +1,145 @@
+"""One panic is one finding in every campaign, and the list of findings begins with the new ones."""
+
+import xml.etree.ElementTree as ET
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from quorumquake.checkers.run.server_exits import ServerExits
+from quorumquake.harness.campaigns.fuzz.crashes import crash_finding
+from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
+from quorumquake.harness.campaigns.fuzz.watched import describe_exit
+from quorumquake.harness.campaigns.rounds.summary import summarise_search
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.check.findings import anomalies_by_sort, findings_of
+from quorumquake.harness.check.known_file import general_text
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding, panic_signature
+from quorumquake.harness.core.known import KnownAnomaly, Recognition
+from quorumquake.harness.core.op import INVOKE, Op
+from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.reports.fuzz import outcomes_of
+from quorumquake.reports.fuzz_result import FuzzResult
+from quorumquake.reports.many_runs import RunOutcome, junit, runs_text
+from quorumquake.reports.rounds import rounds_overview, rounds_text
+from tests.support.programs import program_of
+
+KNOWN = Recognition("a-bug", "a title", "https://example.org/1", "v8.5.4", "matches")
+
+
+def tikv(number, message="no peer", line=10):
+    head = f"[2027/01/05 09:00:0{number} +00:00] [FATAL] [lib.rs:480]"
+    context = f'[context="{"peer" * number}"] [backtrace="{number}: main"]'
+    return [f'{head} ["[region {number}] {message}"] {context} [location=src/peer.rs:{line}] [thread_name=t{number}]']
+
+
+def long_dump(number, message="no peer", line=10):
+    dump = "xyz"[number % 3] * 2000
+    return tikv(number, f"{message} although the store has looked for it in all of its regions: {dump}", line)
+
+
+def json_log(number, message="no peer", line=10):
+    fields = f'"message":"[region {number}] {message}","backtrace":"{number}","location":"src/peer.rs:{line}"'
+    return [f'{{"level":"FATAL","caller":"lib.rs:480","time":"2027/01/05 09:00:0{number}",{fields}}}']
+
+
+def rust(number, message="no peer", line=10):
+    return [f"thread '{'apply' * number}' panicked at src/peer.rs:{line}:5:", f"{message} {number}"]
+
+
+def go(number, message="no peer", line=10):
+    return [f"panic: {message} {number}", "", "goroutine 7 [running]:", "main.run()", f"\t/pd/peer.go:{line} +0x1d"]
+
+
+def exit_of(number, lines):
+    return ServerExit(number * 10**9, f"kv{number}", 1, "crash", lines, restarted=None if number % 2 else 10**10)
+
+
+def run_with(*exits):
+    verdict = ServerExits(exits).check(History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder()), None)
+    return Results(valid=False, exit_code=1, verdicts=[verdict])
+
+
+def fuzz_with(*exits, has_program, entries=()):
+    result = FuzzResult("docker", 1, ".", "unknown", [], crashes=list(map(describe_exit, exits)))
+    if has_program:
+        result.findings = [replace(crash_finding(program_of("1 put a"), exits[0], 2, 2), folder="finding-1")]
+    result.conclude(entries, client_ended=False)
+    return result
+
+
+def searched(*findings):
+    codes = [ExitCode.UNKNOWN if each[0].name == "unknown" else ExitCode.ANOMALY for each in findings]
+    rounds = [Round(at + 1, Recipe("bank", 1), codes[at], each) for at, each in enumerate(findings)]
+    return summarise_search(Path("search"), RoundsTally(1, None, {}, rounds=rounds), ExitCode.ANOMALY)
+
+
+@pytest.mark.parametrize("log", [tikv, long_dump, json_log, rust, go])
+@pytest.mark.parametrize(("last", "findings"), [({}, 1), ({"line": 20}, 2), ({"message": "no lease"}, 2)])
+def test_one_panic_is_one_finding_in_every_campaign(log, last, findings):
+    exits = [exit_of(1, log(1)), exit_of(2, log(2)), exit_of(3, log(3, **last))]
+    runs = [run_with(each) for each in exits]
+    assert len(anomalies_by_sort(run_with(*exits))) == findings  # shrink
+
+    seeds = {
+        str(at): RunOutcome(ExitCode.ANOMALY, "", "", "", findings=findings_of(each)) for at, each in enumerate(runs)
+    }
+    assert runs_text(seeds, ExitCode.ANOMALY).count("new: ") == findings
+
+    fuzzed = fuzz_with(*exits, has_program=True)
+    assert len(fuzzed.listed()) == len(ET.fromstring(junit(outcomes_of(fuzzed))).findall("*/failure")) == findings
+
+    programs = [fuzz_with(exits[1], has_program=True), fuzz_with(exits[2], has_program=False)]
+    summary = searched(findings_of(runs[0]), *(outcome_of_programs(each).findings for each in programs))
+    assert len(summary.findings) == findings
+
+
+def test_the_format_of_the_log_does_not_change_a_signature():
+    assert panic_signature(*tikv(1)) == panic_signature(*json_log(2)) == "[region *] no peer [location=src/peer.rs:10]"
+    assert panic_signature("[2027/01/05 09:00:00] [INFO] [peer.rs:3] [ready]") == ""
+
+
+@pytest.mark.parametrize("has_program", [True, False])
+@pytest.mark.parametrize(("line", "code"), [(10, ExitCode.UNKNOWN), (20, ExitCode.ANOMALY)])
+def test_the_entry_for_the_panic_of_a_run_also_counts_in_fuzz(has_program, line, code):
+    def log(number, line):
+        return [tikv(number, line=line)[0].replace(f' [context="{"peer" * number}"]', "")]
+
+    (anomaly,) = run_with(exit_of(1, log(1, 10))).anomalies()
+    entry = KnownAnomaly("server-crash", general_text(anomaly), "a link", "2999-01-01")
+    assert fuzz_with(exit_of(2, log(2, line)), has_program=has_program, entries=[entry]).exit_code == code
+
+
+def test_a_known_bug_does_not_hide_a_new_anomaly_of_the_same_run():
+    anomalies = [
+        Anomaly("stale-read", [], "old", recognition=KNOWN),
+        *(Anomaly(name, [], "") for name in ("G0", "G1a")),
+    ]
+    found = findings_of(Results(valid=False, exit_code=1, verdicts=[Verdict("any", False, anomalies)]))
+    assert [(each.name, each.recognised) for each in found] == [("stale-read", KNOWN), ("G0", None)]
+
+
+def test_a_summary_begins_with_a_line_for_each_finding_and_the_new_ones_come_first():
+    stale = Finding("stale-read", "", "a read is old")
+    summary = searched(
+        [replace(stale, recognised=KNOWN)],
+        [Finding("unknown", "no fault", "no fault was verified")],
+        [replace(stale, recognised=replace(KNOWN, relation="resembles"))],
+        findings_of(run_with(exit_of(1, long_dump(1)))),
+        [stale],
+    )
+    text = rounds_text(summary)
+    assert [" ".join(line.split()) for line in text.splitlines()[1:6]] == [
+        "new: stale-read, in 2 rounds",
+        "new: server-crash at peer.rs:10: [region *] no peer although…, in 1 round",
+        "unknown: no fault was verified, in 1 round",
+        "known: stale-read, in 1 round",
+        "",
+    ]
+    assert max(map(len, text.splitlines()[:5])) <= 80
+    assert KNOWN.link in text
+    assert len(ET.fromstring(junit(rounds_overview(summary).outcomes())).findall("*/failure")) == 3
