@@ -11,6 +11,7 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO, LibraryChoice
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge_run
@@ -93,6 +94,14 @@ def unlisted_checkers(results):
 def checkers_pass(results):
     """Whether all but `coverage` say valid. The slower the machine, the more operations a real fault interrupts."""
     return {verdict.valid for verdict in results.verdicts if verdict.checker != "coverage"} == {True}
+
+
+@pytest.fixture
+def assumed_engine(monkeypatch):
+    """Let a test plan runs in Docker, on a machine without an engine too."""
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    with without_engine(lambda _: None):
+        yield
 
 
 @pytest.fixture

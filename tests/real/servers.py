@@ -23,10 +23,10 @@ from quorumquake.cluster.tikv.clients.library import CLIENT_GO, prepare_library
 from quorumquake.cluster.tikv.layout import PROGRAMS, ClusterLayout
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older, release_name
 from quorumquake.cluster.tikv.versions import check_tags, read_versions
-from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.config.given_options import docker_options
 
 ROOT = Path(__file__).parents[2]
-USUAL = make_spec("bank", cluster="docker", client=CLIENT_GO).docker
+USUAL = docker_options({})
 LIMIT_S = 600  # for a command; then it is interrupted, so that it removes its cluster
 _VARIABLES = "choose others with PD_IMAGE, KV_IMAGE and VERSION"
 

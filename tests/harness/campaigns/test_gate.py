@@ -103,6 +103,7 @@ def test_a_broken_limit_fails_the_gate_and_is_reported_to_ci(tmp_path):
     assert "anomaly" not in done.stdout
 
 
+@pytest.mark.usefixtures("assumed_engine")
 def test_the_first_gate_in_ci_tests_a_release_in_docker(tmp_path):
     page = Path(__file__).parents[3] / "docs/how-to/ci.md"
     (tmp_path / "gate.toml").write_text(page.read_text().partition("```toml\n")[2].partition("```")[0])
@@ -113,6 +114,7 @@ def test_the_first_gate_in_ci_tests_a_release_in_docker(tmp_path):
     ]
 
 
+@pytest.mark.usefixtures("assumed_engine")
 def test_the_gate_of_the_guide_runs_both_releases_alike(tmp_path):
     page = Path(__file__).parents[3] / "docs/how-to/releases.md"
     (tmp_path / "release.toml").write_text(page.read_text().partition("```toml\n")[2].partition("```")[0])

@@ -140,6 +140,7 @@ def test_a_value_names_its_step_unless_it_is_damaged_or_belongs_to_another_key()
     assert {version_of(3, wrong) for wrong in (b"", b"x", value_of(3, 7)[:-1], value_of(8, 7))} == {DAMAGED}
 
 
+@pytest.mark.usefixtures("assumed_engine")
 def test_only_a_deep_run_in_docker_has_cold_keys():
     specs = [make_spec("bank", **options) for options in ({**DOCKER, "deep": True}, DOCKER, {"deep": True})]
     assert [ColdKeys.applies(spec) for spec in specs] == [True, False, False]

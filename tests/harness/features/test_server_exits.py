@@ -135,6 +135,7 @@ def test_a_run_gives_up_only_for_an_anomaly_that_it_does_not_accept(folder, exit
 
 
 @pytest.mark.parametrize(("client", "certain"), [("client-go", True), ("tikv-client", False)])
+@pytest.mark.usefixtures("assumed_engine")
 def test_a_run_waits_for_readbacks_that_can_blame_tikv_client(client, certain, monkeypatch):
     spec = make_spec("bank", cluster="docker", client=client)
     results = Results(verdicts=[Verdict("balance", valid=False)])
