@@ -99,6 +99,7 @@ nav:
       - reference/limits.md
       - reference/report.md
       - reference/run-folder.md
+      - reference/searches.md
       - reference/request-trace.md
       - reference/evidence.md
       - reference/reach.md

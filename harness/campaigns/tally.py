@@ -16,7 +16,7 @@ from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_table import Option
 from quorumquake.harness.config.options import RUN, RUNNING_CODE
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, read_json
+from quorumquake.harness.history.run_folder import LATEST, RunFolder, make_latest_beside, read_if_sound, read_json
 
 TALLY: Final = "tally.json"
 FUZZ_RESULT: Final = "fuzz.json"
@@ -73,6 +73,7 @@ def search_folder_at(path: Path) -> Path | None:
     folder = path.parent if path.name in (TALLY, FUZZ_RESULT, "program.json") and path.is_file() else path
     if folder.resolve().name.startswith("finding-") and folder.is_dir():
         folder = Path(os.path.normpath(folder / ".."))
+    folder = followed(folder)
     is_search = (folder / FUZZ_RESULT).is_file() or kind_of_search(folder) or "Z-seed" in folder.name
     return folder if is_search and any((folder / name).is_file() for name in (TALLY, FUZZ_RESULT)) else None
 
@@ -123,7 +124,15 @@ def continued(
 
 def new_folder(command: str, seed: int, typed: Mapping[str, Any]) -> Path:
     """Create the folder of a search below ``--out``. Raises EnvironmentFailure."""
-    return RunFolder.create(Path(typed.get("out", RUN["out"].default)), command, f"seed{seed}").path
+    folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), command, f"seed{seed}").path
+    make_latest_beside(folder)
+    return folder
+
+
+def followed(path: Path | str) -> Path:
+    """Return the target of the link ``latest``, which will lead elsewhere later. Return any other path as it is."""
+    path = Path(path)
+    return path.parent / path.readlink() if path.name == LATEST and path.is_symlink() else path
 
 
 @contextmanager

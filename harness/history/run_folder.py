@@ -105,7 +105,7 @@ class RunFolder:
     def make_latest(self) -> None:
         """Point both links ``latest`` to this run. Call this when the run has a history."""
         parent = self.path.parent
-        _point(parent / LATEST, self.path.name)
+        make_latest_beside(self.path)
         _point(parent.parent / LATEST, f"{parent.name}/{self.path.name}")
 
     @staticmethod
@@ -150,6 +150,11 @@ class RunFolder:
     def remove(self) -> None:
         """Remove the folder, because the run failed before its first operation."""
         shutil.rmtree(self.path, ignore_errors=True)
+
+
+def make_latest_beside(folder: Path) -> None:
+    """Point the link ``latest`` beside a folder to it."""
+    _point(folder.parent / LATEST, folder.name)
 
 
 def write_whole(path: Path, content: bytes) -> None:

@@ -13,7 +13,7 @@ from quorumquake.harness.campaigns.fuzz.calls import SINCE
 from quorumquake.harness.campaigns.fuzz.program_file import program_notes, read_program
 from quorumquake.harness.campaigns.fuzz.session import FuzzSession
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
-from quorumquake.harness.campaigns.tally import PROGRAMS, continued, kind_of_search, new_folder, reserved
+from quorumquake.harness.campaigns.tally import PROGRAMS, continued, followed, kind_of_search, new_folder, reserved
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.command_options import FIXED_IN_FUZZ, FUZZ, FuzzOptions
@@ -56,7 +56,7 @@ def run_fuzz(file: Path | None, typed: Mapping[str, Any], accepted: Sequence[Kno
     """
     with contextlib.ExitStack() as stack:
         tally = None
-        if folder := typed.get("resume") and Path(typed["resume"]):
+        if folder := typed.get("resume") and followed(typed["resume"]):
             stack.enter_context(reserved(folder))
             tally = _continued(folder, file, typed)
             typed = {**typed, **tally.given, "seed": tally.seed}

@@ -18,7 +18,7 @@ from quorumquake.harness.campaigns.rounds.one_round import EngineSurvey, RoundOr
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import code_of_rounds, summarise_search
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
-from quorumquake.harness.campaigns.tally import continued, new_folder, reserved, write_tally
+from quorumquake.harness.campaigns.tally import continued, followed, new_folder, reserved, write_tally
 from quorumquake.harness.campaigns.workers import Worker, workers
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS, ExploreOptions
@@ -56,7 +56,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
     options = ExploreOptions(**fields_of(EXPLORE, typed))
     if idle := [name for name in typed if name in RUN and RUN[name].needs == SIM]:
         raise UsageError(f"--{idle[0]} needs {SIM}")
-    folder = Path(options.resume) if options.resume else None
+    folder = followed(options.resume) if options.resume else None
     with contextlib.ExitStack() as stack:
         if folder:
             stack.enter_context(reserved(folder))

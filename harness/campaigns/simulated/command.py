@@ -15,7 +15,7 @@ from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.simulated.draw import RunSearch
 from quorumquake.harness.campaigns.simulated.source import SimulatedRuns
 from quorumquake.harness.campaigns.simulated.tally import SimulatedTally
-from quorumquake.harness.campaigns.tally import continued, new_folder, reserved
+from quorumquake.harness.campaigns.tally import continued, followed, new_folder, reserved
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.campaigns.workers import workers
 from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_SIMULATION, ExploreOptions
@@ -41,7 +41,7 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
         EnvironmentFailure: the scheduler does not answer.
     """
     options = ExploreOptions(**fields_of(EXPLORE, typed))
-    folder = Path(options.resume) if options.resume else None
+    folder = followed(options.resume) if options.resume else None
     out = {"out": typed["out"]} if "out" in typed else {}
     with contextlib.ExitStack() as stack:
         if folder:

@@ -153,8 +153,9 @@ def test_after_ctrl_c_a_search_goes_on_as_an_unbroken_one_would(explore):
     _, whole = explore(*options, "--runs", 130)
     _, begun = explore(*options, stopped_after=70)
     assert (begun["runs"], begun["interrupted"]) == (70, True)
-    code, continued = explore("--resume", begun["folder"], "--runs", 60, "--junit", "junit.xml")
+    code, continued = explore("--resume", "runs/explore/latest", "--runs", 60, "--junit", "junit.xml")
     assert (code, result(continued)) == (ExitCode.ANOMALY, result(whole))
+    assert continued["folder"] == begun["folder"]
     cases = ET.parse("junit.xml").getroot()
     assert {case.get("name"): len(case) for case in cases} == {"lost-update": 1, "explore": 0}
     assert invoke(["report", begun["folder"]]) == ExitCode.VALID
