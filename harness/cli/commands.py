@@ -47,7 +47,7 @@ from quorumquake.harness.run.run import run as run_plan
 from quorumquake.harness.run.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
 from quorumquake.harness.run.stored import check_of, features_of, write_report
 from quorumquake.harness.system.version import own_version
-from quorumquake.nemesis.registry import NEMESES
+from quorumquake.nemesis.registry import NEMESES, SETS
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
 from quorumquake.reports.html import write_epoch_report, write_file_report
@@ -398,6 +398,8 @@ def list_(what: str, typed: dict[str, Any]) -> ExitCode:
     if typed.get("format") == "json":
         show(as_json(chosen))
         return ExitCode.VALID
+    if "nemeses" in chosen:  # programs expect only single nemeses in the JSON
+        chosen["nemeses"] |= SETS
     for title, table in chosen.items():
         if what == "all":
             show(f"{title}:")

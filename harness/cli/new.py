@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.config.cluster_choice import KUBERNETES_NAME
-from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.system.install_hint import install_hint
 
 _EXAMPLES: Final = Path(__file__).parents[2] / "examples"  # a link in a checkout, a copy in a wheel
@@ -59,12 +59,12 @@ def new_k8s(namespace: str, nemeses: Sequence[str] | None, folder: Path) -> str:
         UsageError: a name is wrong, or the file exists.
     """
     from quorumquake.cluster.hosts.pods.job import STARTER, rights_text  # noqa: PLC0415 (slow, only needed here)
-    from quorumquake.nemesis.registry import ALL, NEMESES  # noqa: PLC0415
+    from quorumquake.nemesis.registry import NEMESES, NemesisOption  # noqa: PLC0415
 
     if not KUBERNETES_NAME.fullmatch(namespace):
         raise UsageError(f"the name of a namespace has small letters, digits and dashes, unlike {namespace!r}")
-    names = list(NEMESES) if nemeses is None or ALL in nemeses else nemeses
-    require_names("nemesis", names, NEMESES)
+    option = NemesisOption.of(nemeses or ())
+    names = option.take_away(NEMESES) if nemeses is None or option.base else option.named
     needs = {need for name in names for fault in NEMESES[name].faults for need in fault.needs}
     path = folder / f"quorumquake-{namespace}.yaml"
     if path.exists():

@@ -123,8 +123,8 @@ class RunOptions:
     nemesis: tuple[str, ...] = fault_option(
         None,
         NAMES,
-        "Faults to inject: all, none, or names from `quorumquake list faults`. Without this option, --deep adds "
-        "further faults, and --bug injects those that the bug needs. [default: all; none for a cluster at a URL]",
+        "Faults to inject: all, deep, none, or names from `quorumquake list faults`. all,NAME adds one, and all,-NAME "
+        "takes one away. [default: all; deep with --deep; what a --bug needs; none for a cluster at a URL]",
     )
     hosts: str = fault_option(
         "",
@@ -386,7 +386,7 @@ class RunSpec(RunOptions):
             None in simulated runs and in runs of version 0.2.0 and older.
         unnamed: the nemeses that only ``all`` asks for in Docker. A short run may leave them out.
         left_out: the nemeses that a short run has left out. They are not in ``nemesis``.
-        added: the nemeses that ``--deep`` asks for without ``--nemesis``. ``nemesis`` has those that are possible.
+        added: the nemeses that ``deep`` adds to ``all``. ``nemesis`` has those that are possible and not taken away.
         accepted: the entries that the file of ``known`` had when the run was planned.
         shipped: in a stored run with ``only_new``, the findings that it could accept, each with the releases that had
             its fix then. None: those of this version of quorumquake.
@@ -447,11 +447,14 @@ class RunSpec(RunOptions):
         words = ["quorumquake", "run", self.workload]
         limit = RUN["time-limit"]
         omitted = {"out", "no-keep-data", "debug-info"}
-        if self.added:
+        names = self.asked_nemeses()
+        if self.added and len(self.named or ()) > 1:  # the user has changed the set of --deep
+            names = tuple("deep" if name == "all" else name for name in names)
+        elif self.added:
             omitted.add("nemesis")
         if self.extends and self.time_limit_s == limit.read(limit.default):  # a given limit is kept
             omitted.add(limit.name)
-        asked = dataclasses.replace(self, nemesis=self.asked_nemeses())
+        asked = dataclasses.replace(self, nemesis=names)
         for table, values in ((RUN, asked), (SERVERS, self.docker)):
             for each in table.values() if values else ():
                 if each.name not in omitted and each.applies(self.cluster_choice):

@@ -154,7 +154,7 @@ def test_list_takes_the_documented_names(capsys):
         assert invoke(["list", name]) == ExitCode.VALID
     capsys.readouterr()
     invoke(["list", "faults"])
-    assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == list(NEMESES)
+    assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == [*NEMESES, "all", "deep"]
 
 
 def test_the_targets_of_make_exist():

@@ -21,8 +21,9 @@ GUARDED = {
 }
 # All other reads. "if" marks one in a condition.
 ALLOWED = {
-    # The released property may_add_faults; kv_layers, which names the file of settings; the property releases.
-    "harness/config/options.py": ["if deep", "deep", "deep", "upgrade_to"],
+    # The released property may_add_faults; kv_layers, which names the file of settings; the property releases;
+    # the set of faults in a command line.
+    "harness/config/options.py": ["if deep", "deep", "deep", "deep", "upgrade_to"],
     "harness/config/given_options.py": ["deep"],  # copies it to DockerOptions, which is stored
     "nemesis/registry.py": ["deep"],  # the set of faults with the same name
     "harness/cli/parser.py": ["deep", "deep", "deep", "upgrade-to"],  # the commands that accept them

@@ -1,19 +1,21 @@
 """``--nemesis deep``, and adding a fault to a set or taking one away. These tests only plan runs."""
 
 import dataclasses
+import shlex
 
 import pytest
 
 from quorumquake.checkers.run.fault_proofs import FaultProofs
 from quorumquake.cluster import tikv_in_docker
 from quorumquake.harness.campaigns.gate import _runs, read_gate
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.clusters import offer_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
-from quorumquake.nemesis.registry import NEMESES
+from quorumquake.nemesis.registry import NEMESES, NemesisOption, expand
 
 DEEP = {"cluster": "docker", "deep": True, "time_limit": "10m", "seed": 1}
 
@@ -77,6 +79,19 @@ def test_all_can_lose_a_fault_too(cluster):
     whole, less = (planned(each, cluster=cluster, deep=False).spec for each in ("all", "-kill,all"))
     assert less.nemesis == tuple(name for name in whole.nemesis if name != "kill")
     assert "--nemesis -" not in less.command_line()
+
+
+@pytest.mark.parametrize("nemesis", ["deep", "deep,-raft", "-store-power-loss,delay,deep", "all,-kill"])
+def test_the_printed_command_plans_the_same_run(nemesis, capsys):
+    plan = planned(nemesis, time_limit="2m")
+    assert invoke([*shlex.split(plan.spec.command_line())[1:], "--dry-run"]) == 0
+    assert plan.schedule.describe() in capsys.readouterr().out
+
+
+def test_a_search_draws_from_a_changed_set():
+    option = NemesisOption.of(["deep", "-raft"])
+    offer = offer_of(planned().spec, prepared_for=option.beyond_all())
+    assert expand(["deep", "-raft"], *offer) == planned("deep,-raft").spec.nemesis
 
 
 def test_a_gate_and_a_scenario_have_the_same_faults(tmp_path):
