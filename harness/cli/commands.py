@@ -317,6 +317,7 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
         chosen = with_typed({}, typed)
         changes.update({option.field: chosen.get(name, "") for name, option in CLIENT.items()}, client_reason="")
     changes["out"] = typed.get("out", str(folder.path.parent.parent))
+    changes["shipped"] = None  # today's findings count, as does today's date
     if file := typed.get("known"):
         changes.update(known=file, accepted=read_known(Path(file)))
     else:
@@ -356,7 +357,9 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
             "a run with epochs cannot shrink; look for its anomaly in short runs with `quorumquake explore`"
         )
     # The anomaly to look for may be a known one.
-    spec = dataclasses.replace(spec, known="", accepted=(), trace_url=typed.get("trace-url", spec.trace_url))
+    spec = dataclasses.replace(
+        spec, known="", accepted=(), only_new=False, trace_url=typed.get("trace-url", spec.trace_url)
+    )
     for note in plan_run(spec).notes:
         say(note)
     found = shrink_run(spec, say=say)

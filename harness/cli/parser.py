@@ -225,7 +225,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
 
 @cli.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@takes({"deep": RUN["deep"]}, CLIENT, ACCESS, HOSTS, KNOWN, OUT, KEPT_DATA, TRACES, OUTPUT)
+@takes({name: RUN[name] for name in ("deep", "only-new")}, CLIENT, ACCESS, HOSTS, KNOWN, OUT, KEPT_DATA, TRACES, OUTPUT)
 @_JUNIT
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Run everything that a release must pass.
@@ -267,7 +267,7 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
 @takes(
     {
         name: RUN[name]
-        for name in ("cluster", *CLIENT, "time-limit", "seed", "bug", "known", "out", "upgrade-to", "deep")
+        for name in ("cluster", *CLIENT, "time-limit", "seed", "bug", "known", "only-new", "out", "upgrade-to", "deep")
     },
     ACCESS,
     HOSTS,

@@ -107,9 +107,7 @@ class Fuzz:
     needs, upgrades = (), False
 
     def carry_out(self, name, servers):
-        known = servers.folder / "fuzz-known.toml"  # its dates remind users, and must not fail this trial
-        known.write_text(re.sub(r"until = .*", "until = 2999-01-01", (ROOT / "examples/fuzz-known.toml").read_text()))
-        options = ("--seed", "1", "--time-limit", "60", "--known", known, *servers.options)
+        options = ("--seed", "1", "--time-limit", "60", "--only-new", *servers.options)
         code, output = servers.call(name, "fuzz", "--cluster", "docker", *options, limit_s=LONG_LIMIT_S)
         files = list((servers.folder / name).glob("runs/fuzz/2*/fuzz.json"))
         if code or not files:
