@@ -75,7 +75,10 @@ class FuzzFinding(msgspec.Struct):
     @property
     def frequency(self) -> str:
         """A phrase that says in how many repetitions and programs the finding showed."""
-        return f"again in {self.shown} of {count(self.repeated, 'repetition')}; in {count(self.programs, 'program')}"
+        programs = f"in {count(self.programs, 'program')}"
+        return (
+            f"again in {self.shown} of {count(self.repeated, 'repetition')}; {programs}" if self.repeated else programs
+        )
 
     @property
     def is_shrunk(self) -> bool:

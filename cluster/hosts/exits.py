@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import itertools
 import re
 import threading
 import time
@@ -29,6 +30,8 @@ _PATIENCE: Final = 5
 _READ: Final = (10_000, 1_000_000)
 _LINES: Final = 10
 _TORN: Final = re.compile(r"\[FATAL\] ?(?:\[[^]]*\]? ?)?$")  # a line that ends before its message
+_BACKTRACE: Final = re.compile(r' \[backtrace=|,"backtrace":')
+_LOCATION: Final = re.compile(r' \[location=[^]]+\.rs:\d+\]|,"location":"[^"]+\.rs:\d+"')
 _BEFORE: Final = 50  # in so many lines before those, an error of the disk may explain the exit
 _LENGTH: Final = 600  # characters of a line; a server may log a backtrace, or its whole configuration, on one line
 
@@ -220,10 +223,23 @@ def explain_exit(code: int, log: list[str], profile: ServerProfile) -> tuple[Cau
     panic = next((number for number, line in enumerate(log) if profile.panic.search(line)), None)
     first = max(0, len(log) - _LINES) if panic is None else panic
     lines = log[first : first + _LINES]
+    if panic is not None and _BACKTRACE.search(lines[0]) and not _LOCATION.search(lines[0]):
+        lines[0] += _torn_off_place(log[panic + 1 :], profile)
     crashed = (panic is not None or code in _CRASHES) and not any(NO_RESOURCES.search(line) for line in lines)
     if not any(map(DISK_FULL.search, lines)):
         lines += [line for line in log[max(0, first - _BEFORE) : first] if DISK_FULL.search(line)][-1:]
     return "crash" if crashed else "other", [cut(line) for line in lines]
+
+
+def _torn_off_place(later: list[str], profile: ServerProfile) -> str:
+    """Return the end of a panic's line, with its place in the source, from the lines after it; empty if none has it.
+
+    After a panic TiKV has two loggers, and one may write into the middle of the other's backtrace.
+    """
+    for line in itertools.takewhile(lambda line: not profile.panic.search(line), later):
+        if place := _LOCATION.search(line):
+            return line[place.start() :]
+    return ""
 
 
 def cut(line: str) -> str:

@@ -55,12 +55,12 @@ def write_search_report(folder: Path) -> Path:
 def open_anomalies(folder: Path, target: Path) -> list[ListedFinding]:
     """Return the anomalies that a search has found and not accepted, new ones first. Raises UsageError.
 
-    If ``target`` lies in the folder of one finding of ``fuzz``, return only that one.
+    If ``target`` lies in the folder of one finding of ``fuzz``, return only that one, even if it is accepted.
     """
     findings = read_result(folder).listed() if is_of_fuzz(folder) else _overview(folder).findings
     place = (target if target.is_dir() else target.parent).resolve()
     if place != folder.resolve():
-        findings = [each for each in findings if Path(each.folder).resolve() == place]
+        return [each for each in findings if Path(each.folder).resolve() == place]
     return [
         each
         for each in new_first(findings)

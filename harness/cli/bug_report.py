@@ -76,7 +76,7 @@ def _folders_of_findings(search: Path, target: Path) -> list[Path]:
     if kind_of_search(search) == RUNS_IN_MEMORY:
         raise UsageError(_NOT_REAL)
     if not (findings := open_anomalies(search, target)):
-        raise UsageError(f"{target} has no anomaly to report")
+        raise UsageError(f"{target} has no anomaly to report, apart from any that --known or --only-new has accepted")
     kept = [each for each in findings if each.folder and Path(each.folder).is_dir()]
     if not kept:
         raise UsageError(f"{search} no longer has the folders of its findings")

@@ -216,3 +216,11 @@ def test_the_place_of_a_panic_survives_a_long_backtrace(length):
     (line,) = explain_exit(1, [f'[FATAL] [lib.rs:563] ["oops"] [backtrace="{"x" * length}"] {place}'], PROFILE)[1]
     assert len(line) < 1300
     assert line.endswith(place)
+
+
+@pytest.mark.parametrize(("between", "is_joined"), [([INFO] * 12, True), ([INFO, TIKV], False)])
+def test_a_panic_gets_its_place_back_if_another_logger_has_torn_its_line(between, is_joined):
+    torn = f'[FATAL] [lib.rs:563] ["oops"] [backtrace="{"x" * 9000}{INFO}'
+    rest = '  47: __clone"] [location=src/peer.rs:496] [thread_name=apply-0]'
+    line = explain_exit(1, [torn, *between, rest], PROFILE)[1][0]
+    assert line.endswith(" [location=src/peer.rs:496] [thread_name=apply-0]") == is_joined
