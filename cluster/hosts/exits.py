@@ -6,8 +6,8 @@ A server that ends before it has served has given up its start. ``servers.py`` s
 from __future__ import annotations
 
 import asyncio
-import math
 import itertools
+import math
 import re
 import threading
 import time

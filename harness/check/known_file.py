@@ -102,7 +102,7 @@ def draft_entries(results: Results) -> str:
 
 
 # What follows the sentence about a crash: the line of the log, here without its time, level and file.
-_LOG_LINE: Final = re.compile(r"\(exit code [^)]*\)[^:]*: (?:\[[\d/]+ [^]]+\] \[FATAL\] \[[^]]*\] )?(.+)", re.DOTALL)
+_LOG_LINE: Final = re.compile(r"\(exit code [^)]*\)[^:]*: (?:.*?\[FATAL\] \[[^]]*\] )?(.+)", re.DOTALL)
 _NO_PANIC: Final = re.compile(r"\[[\d/]+ [^]]+\] \[(?!FATAL)")  # the last lines of a log that does not say why
 _ANY_EXIT: Final = {  # what the explanations of all such anomalies say
     CRASH: "the server kv* pd* crashed at * s before the first operation (exit code *) and was down until the end; it "

@@ -19,12 +19,16 @@ _WITHOUT_PLACE: Final = 120  # characters of a crash's message, if no place in t
 _INTRODUCTION: Final = re.compile(
     r".*?(?:\(exit code [^)]*\)(?:\.(?: |$)|[^:]*(?:: |$))|only this program ran: |at the failpoint [^:]*?(?:: |\. ))"
 )
-_LEVEL: Final = re.compile(
-    r'\[[\d/]+ [^]]+\] \[(?P<text>\w+)\] (?:\[[\w.-]+:\d+\] |\[<unknown>\] )?|\{"level":"(?P<json>\w+)".*?"message":'
+# After a panic TiKV has two loggers, so parts of other lines may precede its level, or follow that.
+_FATAL: Final = re.compile(
+    r'.*?(?:\[FATAL\] ?(?:\[[\w.-]+:\d+\] |\[<unknown>\] )?|"level":"(?:FATAL|fatal)".*?"message":)'
 )
+_ROUTINE: Final = re.compile(r'\[[\d/]+ [^]]+\] \[|\{"level":')  # the start of any other line of a log
 _PLACE: Final = re.compile(r'\[location=([^]]+)\]|"location":"([^"]+)"|panicked at (\S+\.rs:\d+)| at (\S+\.go:\d+)\.?$')
 _THREAD: Final = re.compile(r"thread '[^']*' panicked at (?:\S+\.rs:[\d:]+ ?)?")
-_FIRST_FIELD: Final = re.compile(r'\[?"((?:[^"\\]|\\.)*)"')
+_QUOTED: Final = r'"((?:[^"\\]|\\.)*)"'
+_FIRST_FIELD: Final = re.compile(rf"\[?{_QUOTED}")
+_BEFORE_TRACE: Final = re.compile(rf"\[{_QUOTED}\] \[(?:context|backtrace|location)=")
 _AFTER_MESSAGE: Final = re.compile(r' \[(?:backtrace|stack|location)=|,"(?:backtrace|stack)":| at \S+\.go:\d+\.?$')
 
 
@@ -76,14 +80,14 @@ def panic_signature(line: str) -> str:
     It is empty if the line does not say why the server ended.
     """
     line = " ".join(line.split())
-    if header := _LEVEL.match(line):
-        if (header["text"] or header["json"]).upper() in ("DEBUG", "INFO", "WARN"):
-            return ""
+    if header := _FATAL.match(line):
         line = line[header.end() :]
+    elif _ROUTINE.match(line):
+        return ""
     found = _PLACE.search(line)
     place = next(filter(None, found.groups())) if found else ""
     # The further fields of TiKV's panics name threads and regions. PD has no place, and its cause is in such a field.
-    field = _FIRST_FIELD.match(line) if place else None
+    field = (_BEFORE_TRACE.search(line) or _FIRST_FIELD.match(line)) if place else None
     message = field[1] if field else _AFTER_MESSAGE.split(_THREAD.sub("", line))[0].removeprefix('["')
     message = without_numbers(message).rstrip('"]. ')
     return f"{message[:SIGNATURE].rstrip()} [location={place}]" if place else message[:_WITHOUT_PLACE]

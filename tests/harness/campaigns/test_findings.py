@@ -42,6 +42,13 @@ def long_dump(number, message="no peer", line=10):
     return tikv(number, f"{message} although the store has looked for it in all of its regions: {dump}", line)
 
 
+def torn(number, message="no peer", line=10):
+    """As a real TiKV writes it when its two loggers meet."""
+    (whole,) = tikv(number, message, line)
+    other = "[2027/01/05 09:00:00 +00:00] [WARN] [scheduler.rs:1386] ["
+    return [(whole.replace("[lib.rs:480]", f"[lib.rs:480]{other}"), whole[1:], other + whole)[number % 3]]
+
+
 def json_log(number, message="no peer", line=10):
     fields = f'"message":"[region {number}] {message}","backtrace":"{number}","location":"src/peer.rs:{line}"'
     return [f'{{"level":"FATAL","caller":"lib.rs:480","time":"2027/01/05 09:00:0{number}",{fields}}}']
@@ -78,7 +85,7 @@ def searched(*findings):
     return summarise_search(Path("search"), RoundsTally(1, None, {}, rounds=rounds), ExitCode.ANOMALY)
 
 
-@pytest.mark.parametrize("log", [tikv, long_dump, json_log, rust, go])
+@pytest.mark.parametrize("log", [tikv, long_dump, torn, json_log, rust, go])
 @pytest.mark.parametrize(("last", "findings"), [({}, 1), ({"line": 20}, 2), ({"message": "no lease"}, 2)])
 def test_one_panic_is_one_finding_in_every_campaign(log, last, findings):
     exits = [exit_of(1, log(1)), exit_of(2, log(2)), exit_of(3, log(3, **last))]
