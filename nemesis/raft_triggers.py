@@ -187,7 +187,7 @@ def _no_entries(members: RegionMembers) -> RaftRule:
 
 
 async def _lag(members: RegionMembers, rule: RaftRule, situation: Situation) -> None:
-    """Keep entries from the first follower for ``LAG_S``, or until ``rule`` is triggered.
+    """Withhold entries from the first follower for ``LAG_S``, or until ``rule`` is triggered.
 
     The loss must end: a leader usually sends a snapshot only after the follower has rejected an entry.
     """
