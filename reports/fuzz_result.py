@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Sequence
 from pathlib import Path
@@ -54,7 +55,7 @@ class FuzzFinding(msgspec.Struct):
 
     def __post_init__(self) -> None:
         steps = self.violation.steps
-        if not all(0 < step <= len(self.trace.rows()) for step in steps):
+        if not set(steps) <= {number for number, _, _ in self.trace.rows()}:
             raise ValueError("a finding names a step that its program lacks")
         call = self.trace.rows()[steps[0] - 1][1].call if steps else "program"
         self.anomaly = self.violation.anomaly_in(self.trace)
@@ -146,12 +147,18 @@ class FuzzResult(msgspec.Struct):
     servers: dict[str, Any] = {}
     accepted_crashes: list[str] = []
 
+    def __post_init__(self) -> None:
+        if self.client_anomalies not in _OF_LIBRARY:
+            raise ValueError("client_anomalies has an unknown value")
+        for code in (self.exit_code, *(each.exit_code for each in self.findings)):
+            ExitCode(code)  # it raises a ValueError for any other number
+
     def locate(self, folder: Path) -> None:
         """Let the result name its files as they are reached from here, given its ``folder``."""
         self.folder = str(folder)
         for number, finding in enumerate(self.findings, start=1):
             name = Path(finding.folder).name
-            finding.folder = str(folder / (name if name.startswith("finding-") else f"finding-{number}"))
+            finding.folder = str(folder / (name if re.fullmatch(r"finding-\d+", name) else f"finding-{number}"))
 
     def repeat_command(self, finding: FuzzFinding) -> str:
         """Return the command that repeats a finding."""

@@ -71,7 +71,7 @@ def cluster_to_continue(folder: Path, typed: str | None) -> str:
 def search_folder_at(path: Path) -> Path | None:
     """Return the folder of the search that ``path`` names, or a finding of ``fuzz`` in it; None if there is none."""
     folder = path.parent if path.name in (TALLY, FUZZ_RESULT, "program.json") and path.is_file() else path
-    if folder.resolve().name.startswith("finding-") and folder.is_dir():
+    if folder.is_dir() and folder.resolve().name.startswith("finding-"):
         folder = Path(os.path.normpath(folder / ".."))
     folder = followed(folder)
     is_search = (folder / FUZZ_RESULT).is_file() or kind_of_search(folder) or "Z-seed" in folder.name
@@ -122,9 +122,9 @@ def continued(
     return tally
 
 
-def new_folder(command: str, seed: int, typed: Mapping[str, Any]) -> Path:
-    """Create the folder of a search below ``--out``. Raises EnvironmentFailure."""
-    folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), command, f"seed{seed}").path
+def new_folder(seed: int, typed: Mapping[str, Any]) -> Path:
+    """Create the folder of ``explore`` below ``--out``, as the latest one. Raises EnvironmentFailure."""
+    folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "explore", f"seed{seed}").path
     make_latest_beside(folder)
     return folder
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
@@ -47,7 +47,7 @@ class Finding(msgspec.Struct, frozen=True):
     name: str
     signature: str
     summary: str
-    program: str = ""
+    program: Annotated[str, msgspec.Meta(pattern=r"^([\w-]+/program\.json)?\Z")] = ""
     cluster_options: tuple[str, ...] = ()
     recognised: Recognition | None = None
 

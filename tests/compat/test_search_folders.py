@@ -84,6 +84,19 @@ def test_a_damaged_result_is_refused(fuzzed, command, content):
     assert (done.code, "fuzz.json" in done.err) == (2, True), done
 
 
+@pytest.mark.parametrize("changes", [{"exit_code": 77}, {"client_anomalies": "maybe"}])
+def test_an_impossible_value_is_refused(fuzzed, changes):
+    edit(fuzzed / "fuzz.json", **changes)
+    assert call("report", fuzzed).code == 2
+
+
+@pytest.mark.parametrize(("old", "new"), [("20261230T183643Z-round3", "../fuzzed"), ("finding-1/", "../../fuzzed/")])
+def test_a_tally_cannot_lead_out_of_its_folder(search, fuzzed, old, new):
+    (search / "tally.json").write_text((search / "tally.json").read_text().replace(old, new))
+    assert call("bug-report", search).code == 2
+    assert not list(fuzzed.rglob("bug-report.*"))
+
+
 def test_an_old_search_for_programs_cannot_be_continued(fuzzed):
     done = call("fuzz", "--resume", fuzzed)
     assert (done.code, "tally.json" in done.err) == (2, True), done

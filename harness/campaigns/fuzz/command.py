@@ -13,7 +13,7 @@ from quorumquake.harness.campaigns.fuzz.calls import SINCE
 from quorumquake.harness.campaigns.fuzz.program_file import program_notes, read_program
 from quorumquake.harness.campaigns.fuzz.session import FuzzSession
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
-from quorumquake.harness.campaigns.tally import PROGRAMS, continued, followed, kind_of_search, new_folder, reserved
+from quorumquake.harness.campaigns.tally import PROGRAMS, continued, followed, kind_of_search, reserved
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.command_options import FIXED_IN_FUZZ, FUZZ, FuzzOptions
@@ -23,6 +23,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError, require_names
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.steps import KINDS
 from quorumquake.harness.core.text import length
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.fuzz import fuzz_text, outcomes_of
 from quorumquake.reports.fuzz_result import FuzzResult
@@ -67,7 +68,7 @@ def run_fuzz(file: Path | None, typed: Mapping[str, Any], accepted: Sequence[Kno
         tally = tally or _new_tally(spec, options, typed)
         session = FuzzSession(spec, options, tally, read_known(Path(spec.known)) if spec.known else accepted)
         if not folder:
-            folder = new_folder("fuzz", spec.seed, typed)
+            folder = RunFolder.create(Path(spec.out), "fuzz", f"seed{spec.seed}").path
             stack.enter_context(reserved(folder))
         tally.result.cluster_options = _cluster_options(typed)
         say(f"repeating {file}" if file else f"fuzzing for {length(spec.time_limit_ns)}, seed {spec.seed}")

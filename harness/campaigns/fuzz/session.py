@@ -39,7 +39,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.core.text import count
-from quorumquake.harness.history.run_folder import LOGS, write_whole
+from quorumquake.harness.history.run_folder import LOGS, make_latest_beside, write_whole
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
@@ -115,6 +115,8 @@ class FuzzSession:
             await self.cluster.start(self._interpreters.borders, say)
             self._record_settings()
             await self._choose_steps(program)
+            if not self._tally.drawn:  # only now is it certain that a new folder stays
+                make_latest_beside(self._folder)
             with self._stop.on_signals(), tempfile.TemporaryDirectory() as home:
                 set_hypothesis_home_dir(home)  # otherwise it leaves a folder in the current one
                 self._connect(self._watched)

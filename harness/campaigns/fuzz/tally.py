@@ -53,6 +53,8 @@ class FuzzTally(Tally, kw_only=True):
         shrunk = sum(each.is_shrunk for each in self.result.findings)
         if any(form.finding >= shrunk for form in self.forms):
             raise ValueError("a form belongs to no finding")
+        if any(len(each.outcomes) != len(each.program.steps) + 1 for each in self.unshrunk):
+            raise ValueError("a program lacks outcomes")
 
 
 def write_result(folder: Path, result: FuzzResult) -> None:

@@ -67,21 +67,23 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         sample = _checked_sample(tally)
         usable, tally.nemeses = survey(stack.enter_context(workers(options.scheduler, simulated=False)), sample)
         if folder is None:
-            folder = new_folder("explore", tally.seed, typed)
+            folder = new_folder(tally.seed, typed)
             stack.enter_context(reserved(folder))
         write_tally(folder, tally)
         say(f"exploring on {count(len(usable), 'Docker engine')}, seed {tally.seed}, recording to {folder}")
         say(f"faults to draw from: {', '.join(tally.nemeses) or 'none'}")
         codes = []
+        is_stopped = False
         try:
-            carry_out(Rounds(folder, tally, options.round_time_s, sample.accepted), usable, limits_of(options))
+            source = Rounds(folder, tally, options.round_time_s, sample.accepted)
+            is_stopped = carry_out(source, usable, limits_of(options))
         except (EnvironmentFailure, OSError) as error:
             say(describe(error)[0])
             codes.append(ExitCode.ENVIRONMENT)
-        if is_stopping():
+        if is_stopped := is_stopped or is_stopping():
             codes.append(ExitCode.INTERRUPTED)
         code = worst_code([*codes, code_of_rounds(tally.rounds)])
-        summary = summarise_search(folder, tally, code, interrupted=is_stopping())
+        summary = summarise_search(folder, tally, code, interrupted=is_stopped)
         show(as_json(summary) if options.format == "json" else rounds_text(summary))
         write_for_ci(rounds_overview(summary).outcomes(), junit_file)
     return code

@@ -14,6 +14,7 @@ from quorumquake.harness.core.verdict import AcceptedAnomaly
 PROGRAMS: Final = "fuzz"  # stands for the workload in a round that runs the programs of ``fuzz``
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
+FolderName = Annotated[str, msgspec.Meta(pattern=r"^(\w[\w-]*)?\Z")]  # a tally must not lead out of its folder
 
 
 class Recipe(msgspec.Struct, frozen=True):
@@ -72,7 +73,7 @@ class Round(msgspec.Struct):
     unverified: list[str] = []
     settings: list[str] = []
     known: list[AcceptedAnomaly] = []
-    folder: str = ""
+    folder: FolderName = ""
 
     @property
     def has_verdict(self) -> bool:

@@ -96,7 +96,7 @@ def _checked_search(tally: SimulatedTally, out: Mapping[str, str]) -> RunSearch:
 def _folder_if_possible(seed: int, out: Mapping[str, str]) -> Path | None:
     """Create the folder of the search. A search without findings needs none, so it also works in a read-only place."""
     try:
-        return new_folder("explore", seed, out)
+        return new_folder(seed, out)
     except EnvironmentFailure as error:
         say(f"{error}; --resume cannot continue this search")
         return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 from pathlib import Path
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -26,7 +26,7 @@ class SmallestRun(msgspec.Struct):
 
     number: Count
     operations: int
-    folder: str = ""
+    folder: Annotated[str, msgspec.Meta(pattern=r"^[^\x00]*\Z")] = ""
     is_shrunk: bool = False
 
 
