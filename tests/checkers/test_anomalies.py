@@ -17,6 +17,8 @@ PACKAGES = ("harness", "workloads", "nemesis", "checkers", "cluster", "examples"
 TERMS = {"batch-get", "client-go", "client-kill", "insufficient-funds", "lock-timeout", "old-snapshot", "one-phase",
          "one-phase-put", "own-order", "reverse-scan", "safe-ts", "safe-ts-get", "tikv-client",
          "two-phase"}  # fmt: skip
+# These report no anomaly themselves. Their names are those of the tap's rules, and of shipped findings and steps.
+OTHER_NAMES = ("checkers/library/breach_rules.py", "checkers/library/call_rules.py", "checkers/shipped/")
 
 
 def texts(node):
@@ -81,7 +83,7 @@ def test_every_reported_anomaly_is_in_the_table():
 def test_every_hyphenated_name_of_the_checkers_is_known():
     known = {*ANOMALIES, *checker_names(), *KINDS, *TERMS}
     for path, source in SOURCES.items():
-        if path.startswith("checkers/"):
+        if path.startswith("checkers/") and not path.startswith(OTHER_NAMES):
             assert {name for name in hyphenated(source) - known if not is_model(name)} == set(), path
 
 

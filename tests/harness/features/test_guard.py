@@ -26,7 +26,7 @@ ALLOWED = {
     "harness/config/options.py": ["if deep", "deep", "deep", "deep", "upgrade_to"],
     "harness/config/given_options.py": ["deep"],  # copies it to DockerOptions, which is stored
     "nemesis/registry.py": ["deep"],  # the set of faults with the same name
-    "harness/cli/parser.py": ["deep", "deep", "deep", "upgrade-to"],  # the commands that accept them
+    "harness/cli/parser.py": ["deep", "deep", "upgrade-to"],  # the commands that accept them
     "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
     "harness/campaigns/gate.py": ["deep", "upgrade-to"],  # gives them to its runs
     "harness/campaigns/rounds/one_round.py": ["deep"],  # gives it to every round
