@@ -53,7 +53,7 @@ class ListedFinding(NamedTuple):
 
     @property
     def title(self) -> str:
-        """The finding in a few words, the most telling first."""
+        """A short title that starts with the most specific words."""
         name, signature, _ = self.finding.key
         if name in (FAILED, UNKNOWN):
             return self.finding.summary

@@ -33,7 +33,7 @@ _HOW: Final = {
 
 
 def step_table(finding: FuzzFinding) -> list[tuple[str, str, str, str]]:
-    """Return number, actor, call and result of each step. A mark tells which steps show the finding."""
+    """Return number, actor, call and result of each step. The steps that show the finding are marked."""
     rows = finding.trace.rows()
     table = []
     for number, step, outcome in rows:

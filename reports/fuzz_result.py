@@ -89,7 +89,7 @@ class FuzzFinding(msgspec.Struct):
     @property
     def match(self) -> str:
         """The id of the known bug that its record proves; empty if there is none."""
-        return self.listed_as().key[-1]
+        return self.listed_as().match
 
     def listed_as(self, cluster_options: Sequence[str] = ()) -> Finding:
         """Return it as a finding of any campaign. There a crash has the signature of its panic."""

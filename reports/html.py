@@ -47,7 +47,7 @@ from quorumquake.reports.long_run import (
     slowest_faults,
 )
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
-from quorumquake.reports.operations import Traces
+from quorumquake.reports.operations import OpView, Traces
 from quorumquake.reports.proofs import show_anomalies, show_incidents
 from quorumquake.reports.reach import missed_line
 from quorumquake.reports.reads import reads_section
@@ -169,8 +169,6 @@ def render_report(
         make_explorer,
         in_parallel=history.n >= PARALLEL_ENTRIES,
     )
-    involved = evidence[0].ops if evidence else []
-    window = window_around(history, involved, seen.longest_outage)
     return _render(
         results,
         seen,
@@ -182,8 +180,7 @@ def render_report(
         explorer=explorer,
         script_hash=explorer.script_hash,
         story=story,
-        window=window,
-        timeline=draw_timeline(history, window, involved, seen.causes) if window else "",
+        **_timeline(history, evidence[0].ops if evidence else [], seen),
         faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
         logs_left_out=windows.full,
         reads=reads_section(compared_reads(history, spec.get("zones"), results), spec),
@@ -221,6 +218,12 @@ def _render_long_run(
         **leaders_section({}, moves, seen),
         **dict.fromkeys(absent),
     )
+
+
+def _timeline(history: History, involved: Sequence[OpView], seen: Overview) -> dict[str, Any]:
+    """Return the template's ``window`` and ``timeline``. ``involved`` are the operations of the first anomaly."""
+    window = window_around(history, involved, seen.longest_outage)
+    return {"window": window, "timeline": draw_timeline(history, window, involved, seen.causes) if window else ""}
 
 
 def _threads(spec: Mapping[str, Any]) -> int:

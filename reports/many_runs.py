@@ -151,9 +151,8 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
     if found := [f"{name} in {count(runs, 'run')}" for name, runs in counts.most_common()]:
         page.add(f"found: {listed(found)}")
     findings = _findings_in(outcomes.values())
-    if any(
-        each.finding.name in CRASHES or each.finding.recognised for each in findings
-    ):  # names do not tell these apart
+    # The names above do not distinguish two crashes, or a known bug from a new one.
+    if any(each.finding.name in CRASHES or each.finding.recognised for each in findings):
         add_finding_lines(page, findings)
     for phrase, runs in Counter(phrase for outcome in outcomes.values() for phrase in outcome.assumed).items():
         page.add(f"in {count(runs, 'valid run')}: {printable(phrase, _TEXT)}")

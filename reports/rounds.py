@@ -36,7 +36,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         repeat: the command that runs it.
         report: the path of that round's report; empty if there is none.
         folders: the run folders that were kept.
-        signature: tells it from other findings of this name.
+        signature: distinguishes it from other findings with the same name.
         folder: the folder with the evidence of the explained round or program; empty if there is none.
         recognised: the bug of docs/findings.md that it matches or resembles.
     """

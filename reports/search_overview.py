@@ -40,9 +40,7 @@ class SearchOverview(NamedTuple):
         for each in new_first(self.findings):
             # A search may pass with a few unknown trials.
             if not each.is_accepted and (each.code != ExitCode.UNKNOWN or self.code == ExitCode.UNKNOWN):
-                name = printable(each.title, 200) + (
-                    f" (known: {each.finding.key[-1]})" if each.finding.key[-1] else ""
-                )
+                name = printable(each.title, 200) + (f" (known: {each.finding.match})" if each.finding.match else "")
                 label = each.finding.recognised.sentence if each.finding.recognised else ""
                 text = " ".join(filter(None, (label, each.finding.summary)))
                 outcomes[name] = RunOutcome(each.code, str(_report_folder(each) or ""), f"{name}, {each.where}", text)

@@ -40,8 +40,9 @@ class Grant(msgspec.Struct, frozen=True):
 
 
 class Fate(msgspec.Struct, frozen=True):
-    """What the stores have told the library about a transaction. A faulty store may contradict itself.
+    """The state of a transaction, as the stores reported it to the library.
 
+    The fields may contradict each other if a store is faulty.
     A request is open if it has left, and no answer rules out that it takes effect.
     """
 

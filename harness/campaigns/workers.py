@@ -106,7 +106,7 @@ class _DaskPool(Worker):
             raise EnvironmentFailure(self._no_scheduler) from None
 
     def _attend(self) -> None:
-        """Look after a running task. After a signal, nobody needs to wait for a simulated run."""
+        """Check on a running task. A signal ends the wait at once, because the run is only simulated."""
         if is_stopping():
             raise KeyboardInterrupt
 

@@ -53,7 +53,7 @@ def findings_of(results: Results) -> list[Finding]:
     found: dict[tuple[str, str], Finding] = {}
     for anomaly in _proved(results):
         finding = finding_of(anomaly)
-        found.setdefault((sort_of(anomaly), finding.key[-1]), finding)
+        found.setdefault((sort_of(anomaly), finding.match), finding)
     if found:
         return list(found.values())
     if results.failure and results.valid is not False:

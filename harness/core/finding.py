@@ -13,7 +13,7 @@ CRASHES: Final = ("server-crash", "unreadable-data")  # the anomalies that quote
 UNKNOWN: Final = "unknown"
 FAILED: Final = "failed"
 SIGNATURE: Final = 60  # characters at the start of a message; later ones often quote keys and regions
-_WITHOUT_PLACE: Final = 120  # characters of a crash's message, if no place in the source tells it from others
+_WITHOUT_PLACE: Final = 120  # characters in the signature of a crash that names no source line
 
 # How runs and ``fuzz`` introduce a line of a server's log.
 _INTRODUCTION: Final = re.compile(
@@ -37,7 +37,7 @@ class Finding(msgspec.Struct, frozen=True):
 
     Attributes:
         name: the name of an anomaly, or ``unknown`` or ``failed``.
-        signature: tells findings of one name apart, such as panics at different places.
+        signature: distinguishes findings with the same name, such as panics at different places.
         summary: the explanation for the user.
         program: the file in the trial's folder that ``fuzz`` repeats, if a program showed the finding.
         cluster_options: the options that ``fuzz`` needs for that.
@@ -52,14 +52,18 @@ class Finding(msgspec.Struct, frozen=True):
     recognised: Recognition | None = None
 
     @property
+    def match(self) -> str:
+        """The id of the known bug that the finding matches; empty if it matches none or only resembles one."""
+        return self.recognised.id if self.recognised and self.recognised.relation == "matches" else ""
+
+    @property
     def key(self) -> tuple[str, str, str]:
         """What two findings must share to be listed as one. A known bug never absorbs a finding that may be new."""
-        known = self.recognised.id if self.recognised and self.recognised.relation == "matches" else ""
         if self.name not in CRASHES:
-            return self.name, self.signature, known
+            return self.name, self.signature, self.match
         # Tallies of 61a251f0 have several forms of a crash's signature, and a summary may be cut before its place.
         place = _PLACE.search(self.signature)
-        return self.name, crash_signature(f"{self.summary} {place[0]}" if place else self.summary), known
+        return self.name, crash_signature(f"{self.summary} {place[0]}" if place else self.summary), self.match
 
 
 def crash_signature(sentence: str) -> str:

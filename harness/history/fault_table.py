@@ -1,7 +1,7 @@
 """The table of all nemeses and their kinds of faults.
 
-A fault's class in ``nemesis/`` says how to inject it. This table has the facts for everybody else, such as checkers,
-reports and searches. It lives here because checkers and reports cannot import ``nemesis/``.
+A fault's class in ``nemesis/`` says how to inject it. This table has the facts that checkers, reports and searches
+need. It lives here because checkers and reports cannot import ``nemesis/``.
 """
 
 from __future__ import annotations

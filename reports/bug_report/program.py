@@ -14,14 +14,13 @@ from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.reports.bug_report.facts import Servers, expectation, named_lines, setting_lines
 from quorumquake.reports.bug_report.markdown import IssueFacts
-from quorumquake.reports.bug_report.redaction import REMOVED, without_secrets
+from quorumquake.reports.bug_report.redaction import HIDDEN_CRASH, REMOVED, without_secrets
 from quorumquake.reports.bug_report.trackers import TIKV, Tracker, library_tracker, server_tracker
 from quorumquake.reports.fuzz import setting_of, step_table
 from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
 from quorumquake.reports.wording import describe_anomaly
 
 _OF_ACCESS: Final = {f"--{name}": RUN[name].type.metavar for name in CERTIFICATES}
-_HIDDEN_CRASH: Final = "A server ended by itself. Its message is left out."
 
 
 def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_cluster: bool) -> IssueFacts:
@@ -34,7 +33,7 @@ def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_clus
     versions = {"TiKV": listed(result.versions), "client-go": result.client or "not recorded", **commits}
     name = finding.anomaly if finding else CRASH
     reasons = [finding.violation.explanation] if finding else result.loose_crashes()
-    verdict = [describe_anomaly(name)[0], *([_HIDDEN_CRASH] if hides_cluster and name == CRASH else reasons)]
+    verdict = [describe_anomaly(name)[0], *([HIDDEN_CRASH] if hides_cluster and name == CRASH else reasons)]
     what = [f"{Path(finding.folder).name}/program.json"] if finding else ["--seed", str(result.seed)]
     return IssueFacts(
         versions=named_lines(versions),

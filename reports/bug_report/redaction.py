@@ -9,6 +9,7 @@ from typing import Any, Final
 from quorumquake.checkers.run.server_exits import CRASH, UNREADABLE
 
 REMOVED: Final = "REMOVED"
+HIDDEN_CRASH: Final = "A server ended by itself. Its message is left out."
 
 _SENSITIVE: Final = (
     r"(?:pass(?:word|wd|phrase)|secret|token|credentials?|authorization|(?:access|api|private|secret|shared)[-_]?key)"
@@ -83,8 +84,7 @@ def without_cluster_details(value: Any) -> Any:
     if isinstance(measured := kept.get("measured"), dict):
         kept["measured"] = {name: measured[name] for name in _PUBLIC_MEASUREMENTS if name in measured}
     if _is_about_crash(kept):
-        sentence = "A server ended by itself. Its message is left out."
-        kept |= {name: sentence for name in ("explanation", "sentence", "text") if name in kept}
+        kept |= {name: HIDDEN_CRASH for name in ("explanation", "sentence", "text") if name in kept}
     return kept
 
 

@@ -102,7 +102,8 @@ class FuzzSearch(Source[list[Trace | None]]):
     def add(self, new: FuzzFinding) -> FuzzFinding:
         """Count a failure for the finding that it equals, or else keep it as a new one. Return that finding."""
         findings = self.tally.result.findings
-        if earlier := next((each for each in findings if each.listed_as().key == new.listed_as().key), None):
+        key = new.listed_as().key
+        if earlier := next((each for each in findings if each.listed_as().key == key), None):
             earlier.programs += 1
             return earlier
         findings.append(new)

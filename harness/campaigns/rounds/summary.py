@@ -137,12 +137,13 @@ def shared_traits(failing: Sequence[Round], valid: Sequence[Round]) -> list[Shar
     in_failing = Counter(trait for each in failing for trait in _traits(each))
     in_valid = Counter(trait for each in valid for trait in _traits(each))
     ways = math.comb(len(failing) + len(valid), len(failing))
+    traits = len(in_failing | in_valid)
 
-    def is_telling(trait: str) -> bool:
+    def is_significant(trait: str) -> bool:
         chance = math.comb(len(failing) + in_valid[trait], len(failing)) / ways
-        return 2 * in_valid[trait] <= len(valid) and chance * len(in_failing | in_valid) <= _BY_CHANCE
+        return 2 * in_valid[trait] <= len(valid) and chance * traits <= _BY_CHANCE
 
-    shared = [trait for trait, rounds in in_failing.items() if rounds == len(failing) and is_telling(trait)]
+    shared = [trait for trait, rounds in in_failing.items() if rounds == len(failing) and is_significant(trait)]
     return [SharedTrait(trait, in_valid[trait]) for trait in sorted(shared, key=in_valid.__getitem__)[:_TRAITS]]
 
 
