@@ -13,8 +13,10 @@ from typing import TYPE_CHECKING, Any, Protocol
 import msgspec
 
 from quorumquake.cluster.api import Cluster, Evidence, OnStep
+from quorumquake.harness.core.stall_bound import Timers
 
 if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none of these
+    from quorumquake.cluster.api.probes import Probes
     from quorumquake.cluster.hosts.inventory.file import HostsFile
     from quorumquake.cluster.hosts.pods.api import Namespace
     from quorumquake.cluster.proxy import Proxy
@@ -43,6 +45,8 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         save_data: kills the servers and copies their data into a folder, if they were made for this run.
         pruner: frees the memory of a long simulated run.
         reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
+        timers: returns those of the servers, also before ``start``; the defaults unless the run creates the cluster.
+        probes: returns the requests of probes, if the cluster is simulated.
     """
 
     meter: Meter | None = None
@@ -61,6 +65,8 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     failure: Callable[[], str] = str
     postpone_stop: Callable[[], AbstractContextManager[None]] = nullcontext
     save_data: Callable[[Path], Coroutine[Any, Any, KeptData]] | None = None
+    timers: Callable[[], Timers] = Timers
+    probes: Callable[[], Probes] | None = None
 
 
 def facilities_of(cluster: Cluster) -> Facilities:

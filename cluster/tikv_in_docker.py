@@ -70,6 +70,7 @@ from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
+from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.system.aio import real_time_runner
 
 T = TypeVar("T")
@@ -298,6 +299,7 @@ class DockerCluster(TikvCluster):
             super().facilities(),
             upgrades=self.upgrades,
             notes=notes,
+            timers=Timers if self._origin == "existing" else self.setup.timers,
             failure=lambda: self.relay.failure,
             postpone_stop=self.postpone_stop,
             save_data=save if self._origin == "for a run" else None,

@@ -39,6 +39,7 @@ from quorumquake.cluster.sim.region_machine import WriteEntry
 from quorumquake.cluster.sim.tikv import TikvServer
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 
@@ -117,7 +118,11 @@ class SimCluster:
         ``meter`` counts server events such as elections, ``pruner`` frees memory in long runs, and ``reached`` counts
         the rare situations that have occurred.
         """
-        return Facilities(meter=self.meter, pruner=self.pruner, reached=self.reached)
+        return Facilities(meter=self.meter, pruner=self.pruner, reached=self.reached, timers=self._timers)
+
+    def _timers(self) -> Timers:
+        election_ms = 2 * self._tikv[0].raft_config.election_ns // MILLISECOND
+        return Timers(election_ms, heartbeat_ms=2_000, resolved_ms=1_000, lock_ms=PESSIMISTIC_TTL_MS)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Start all servers, with regions split at these keys; wait until PD and every region have a leader."""

@@ -34,7 +34,7 @@ def settings_for_tick(tick_ms: int) -> dict[str, Any]:
 def longest_safe_lease_ms(settings: Table) -> int:
     """Return the longest lease that ends on a slow clock before the quickest election on a fast one."""
     ticks = value_at(settings, "raftstore.raft-election-timeout-ticks", 10)
-    tick_ms = _milliseconds(value_at(settings, "raftstore.raft-base-tick-interval", "1s"))
+    tick_ms = milliseconds(value_at(settings, "raftstore.raft-base-tick-interval", "1s"))
     election_ms = (ticks - 1) * tick_ms if isinstance(ticks, int) else 0  # TiKV refuses another type
     return int(election_ms * (100 - DRIFT_PERCENT) / (100 + DRIFT_PERCENT))
 
@@ -42,11 +42,11 @@ def longest_safe_lease_ms(settings: Table) -> int:
 def why_no_drift(settings: Table) -> str:
     """Return why a drift of clocks could make a correct TiKV with these settings read stale data; else nothing."""
     longest_ms = longest_safe_lease_ms(settings)
-    if _milliseconds(value_at(settings, LEASE, "9s")) <= longest_ms:
+    if milliseconds(value_at(settings, LEASE, "9s")) <= longest_ms:
         return ""
     return f'the lease of the stores allows no drift; it needs {LEASE} = "{longest_ms}ms" or less'
 
 
-def _milliseconds(duration: object) -> float:
+def milliseconds(duration: object) -> float:
     """Read a duration as TiKV writes it, such as ``1m30s``."""
     return sum(float(number) * _UNITS_MS[unit] for number, unit in _PART.findall(str(duration)))

@@ -16,10 +16,12 @@ from quorumquake.cluster.tikv import leases
 from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
 from quorumquake.cluster.tikv.layout import config_of, plain_settings, replicas_of, store_layers
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
+from quorumquake.cluster.tikv.timers import timers_of
 from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, draw_settings, refuses_titan, too_new_for
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError
+from quorumquake.harness.core.stall_bound import Timers
 
 ONE_REPLICA: Final = (
     "max-replicas is 1, so each fault of a store takes its regions away: the run tests no replication, and may show "
@@ -130,6 +132,10 @@ class StoreSetup:
         except QuorumquakeError as error:  # a server may accept a file that is beyond our limits
             return [f"# {error}"]
         return as_lines({key: value for key, value in each_setting(table) if not key.startswith("security.")})
+
+    def timers(self) -> Timers:
+        """Return the timers that decide the bound for stalls."""
+        return timers_of(self._chosen, self._fitted["pd"].settings)
 
     def serves_only_raw_keys(self) -> bool:
         """Return whether the stores refuse transactions."""

@@ -1,0 +1,148 @@
+"""The entries of ``probes.jsonl``: what the probes saw, and under which faults. Times are ns since the run began."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+from quorumquake.harness.core.stall_bound import Timers
+
+Kind = Literal["timestamps", "region", "key", "resolved-ts", "replica", "library"]
+Subject = tuple[Kind, int, str]  # an attempt's kind, region and name
+LockState = Literal[
+    "untried",  # the probes must not resolve it yet
+    "alive",  # by PD's time
+    "resolved",  # a store has acknowledged its removal
+    "undecided",  # the attempt to resolve it failed
+]
+
+
+class ReplicaState(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What a replica says of itself.
+
+    Attributes:
+        role: ``leader``, ``follower``, ``candidate`` or ``precandidate``.
+        leader: the store that it takes for the leader; empty if it knows none.
+        last, committed, applied: positions in the Raft log.
+        epoch: the versions of the region's range and of its members.
+        peer: its id. A replica that leaves a store and returns has a new one.
+        merges_into: the target of a merge that is prepared and has not ended; else 0.
+    """
+
+    role: str
+    term: int
+    leader: str
+    last: int
+    committed: int
+    applied: int
+    epoch: tuple[int, int]
+    peer: int = 0
+    merges_into: int = 0
+    hibernates: bool = False
+
+
+class ReplicaRecords(msgspec.Struct, frozen=True):
+    """A replica's locks, and its write records above a safe point.
+
+    Attributes:
+        applied: its applied index before and after the scan.
+        keys: for each key that has such records, a short text that is equal if the records and their values are.
+    """
+
+    applied: tuple[int, int]
+    keys: dict[str, str]
+
+
+class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One probe.
+
+    Attributes:
+        region: the region's id; 0 for PD.
+        name: the key, or the store of the replica; else empty.
+        node: the server that was asked last.
+        error: why it did not serve; empty if it did.
+        is_late: an earlier probe was served after its deadline.
+        mark: a position whose change is progress: an applied index, a resolved timestamp, or a lock's start_ts.
+        lock: the state of the lock that is in the way, if one is.
+        leaders: the servers that may lead, as far as PD and the answers say.
+        voters: the sets of which each must have a majority; two while the members change.
+        epoch: that of the region, as PD knows it.
+        replicas: once the bound has passed, each store's replica, or why there is none.
+    """
+
+    kind: Kind
+    region: int = 0
+    name: str = ""
+    node: str = ""
+    error: str = ""
+    is_late: bool = False
+    mark: int = 0
+    lock: LockState | None = None
+    leaders: tuple[str, ...] = ()
+    voters: tuple[tuple[str, ...], ...] = ()
+    epoch: tuple[int, int] | None = None
+    replicas: dict[str, ReplicaState | str] | None = None
+
+    @property
+    def subject(self) -> Subject:
+        """What must make progress."""
+        return self.kind, self.region, self.name
+
+
+class Conditions(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What the harness's faults do to the servers.
+
+    Attributes:
+        gone: the servers that are dead or frozen, or whose disk hangs.
+        weak: those whose disk is slow or full, or which the clients cannot reach.
+        cuts: the links that are cut, each from a server to another.
+        excuses: the other faults, such as those of messages and clocks, and faults that begin or end just now.
+    """
+
+    gone: tuple[str, ...] = ()
+    weak: tuple[str, ...] = ()
+    cuts: tuple[tuple[str, str], ...] = ()
+    excuses: tuple[str, ...] = ()
+
+
+class Begin(msgspec.Struct, frozen=True, tag="begin"):
+    """The first entry. ``knows_faults`` is false on a cluster that the run did not create."""
+
+    timers: Timers
+    bound_ms: int
+    knows_faults: bool
+
+
+class Sweep(msgspec.Struct, frozen=True, tag="sweep", omit_defaults=True):
+    """Probes that ran at the same time.
+
+    Attributes:
+        lag_ms: the longest that the harness itself waited for a processor or for its disk.
+        answers_ms: how long each server took to answer another call; one that did not answer is missing.
+    """
+
+    start: int
+    end: int
+    lag_ms: int
+    answers_ms: dict[str, int]
+    conditions: Conditions
+    attempts: list[Attempt]
+
+
+class Comparison(msgspec.Struct, frozen=True, tag="comparison"):
+    """The records of a region on each store, or why there are none. Only the first keys that differ are kept."""
+
+    time: int
+    region: int
+    safe_point: int
+    replicas: dict[str, ReplicaRecords | str]
+
+
+class End(msgspec.Struct, frozen=True, tag="end"):
+    """The last entry. ``failure`` says why the probes ended early."""
+
+    failure: str = ""
+
+
+Entry = Begin | Sweep | Comparison | End
