@@ -17,7 +17,7 @@ import httpx
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.hosts.host import Order
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, StoreInfo
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.harness.core import reach
 from quorumquake.harness.core.reach import LONG_VALUES, ROWS, Reach, sum_known
 
@@ -173,7 +173,11 @@ class StoreMeter:
         with contextlib.suppress(PdError, TimeoutError, LookupError, TypeError, AttributeError):
             async with asyncio.timeout(READ_S):
                 listed = await self._api.stores()
-            found = {self._name_at(each.address): _status_address(each) for each in listed if each.status_address}
+            found = {
+                self._name_at(each.address): reachable_status_address(each.address, each.status_address)
+                for each in listed
+                if each.status_address
+            }
             for name, address in found.items():
                 self._stores.setdefault(name, _MeteredStore(address, self._knows_stores)).status_address = address
             for name, store in self._stores.items():
@@ -208,12 +212,12 @@ class StoreMeter:
         return page if page.counts() else None
 
 
-def _status_address(store: StoreInfo) -> str:
+def reachable_status_address(address: str, status_address: str) -> str:
     """Return the ``HOST:PORT`` of a store's metrics. Replace a wildcard host by that of the store's main address."""
-    host, _, port = store.status_address.rpartition(":")
+    host, _, port = status_address.rpartition(":")
     if host in ("0.0.0.0", "[::]"):  # noqa: S104 (nothing listens here)
-        return f"{store.address.rpartition(':')[0]}:{port}"
-    return store.status_address
+        return f"{address.rpartition(':')[0]}:{port}"
+    return status_address
 
 
 class MetricsPage:

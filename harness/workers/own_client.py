@@ -7,9 +7,11 @@ import contextlib
 import dataclasses
 from collections.abc import AsyncIterator
 
+from quorumquake.cluster.api.probes import Probes
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
+from quorumquake.cluster.tikv.probes import ProbedCluster, open_probes
 from quorumquake.harness.feature import Run
 
 
@@ -17,7 +19,7 @@ from quorumquake.harness.feature import Run
 async def own_clients(run: Run) -> AsyncIterator[GoStores]:
     """Yield the clients of a new process of client-go, which shares the log and the trace of the run's clients."""
     assert run.folder is not None
-    access = dataclasses.replace(Access.of(run.features.spec), names=facilities_of(run.cluster).names)
+    access = _access_of(run)
     options = [f"-trace={run.folder.requests}"] if run.features.settings.traces_requests else []
     # In a thread, because it may build the program.
     stores = await asyncio.to_thread(GoStores, run.cluster.pd_addresses, access=access, trace_options=options)
@@ -26,3 +28,23 @@ async def own_clients(run: Run) -> AsyncIterator[GoStores]:
             yield stores
         finally:
             await stores.close()
+
+
+@contextlib.asynccontextmanager
+async def own_probes(run: Run, keys: tuple[bytes, bytes] = (b"", b"")) -> AsyncIterator[Probes]:
+    """Yield probes whose routes are the regions that overlap ``keys``. PD must answer at the start."""
+    assert run.folder is not None
+    cluster = ProbedCluster(
+        pd_addresses=lambda: run.cluster.pd_addresses,
+        access=_access_of(run),
+        name_at=facilities_of(run.cluster).name_at,
+        is_ours=run.features.spec.cluster_choice.own_real_servers,
+        keys=keys,
+    )
+    with run.folder.clients.open("ab") as log:
+        async with open_probes(cluster, log) as probes:
+            yield probes
+
+
+def _access_of(run: Run) -> Access:
+    return dataclasses.replace(Access.of(run.features.spec), names=facilities_of(run.cluster).names)

@@ -1,8 +1,9 @@
-// Program client-go does all the work of quorumquake that needs Go. Its options choose one of four modes:
+// Program client-go does all the work of quorumquake that needs Go. Its options choose one of five modes:
 //
 //   - Without one of the others, it is the driver of the official Go client (package driver). It also has the tap.
 //   - With -fuzz, it carries out the programs of `quorumquake fuzz` (package fuzz).
 //   - With -records, it prints the MVCC records of some keys (package records).
+//   - With -probe, it sends single requests to single servers (package probe).
 //   - With the only argument -relay, it is the relay of Raft messages (package relay).
 //
 // The packages share no global: this one makes what they have in common, and passes it to them.
@@ -25,6 +26,7 @@ import (
 	"quorumquake.invalid/client-go/driver"
 	"quorumquake.invalid/client-go/faults"
 	"quorumquake.invalid/client-go/fuzz"
+	"quorumquake.invalid/client-go/probe"
 	"quorumquake.invalid/client-go/protocol"
 	"quorumquake.invalid/client-go/records"
 	"quorumquake.invalid/client-go/relay"
@@ -55,6 +57,8 @@ func main() {
 			fmt.Fprintln(os.Stderr, protocol.OneLine(err))
 			os.Exit(1)
 		}
+	case o.probes:
+		err = probe.Serve(polledInput(), out, o.pd(), o.settings)
 	default:
 		err = drive(o, out)
 	}

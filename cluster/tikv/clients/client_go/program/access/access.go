@@ -55,6 +55,19 @@ const connectLimit = 5 * time.Second // a store that is paused or cut off never 
 
 // DialStore reaches a store as client-go does: with its certificates and its pings, and by the scheme of the detours.
 func DialStore(address string) (*grpc.ClientConn, error) {
+	params := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: connectLimit}
+	return dial(address, grpc.WithConnectParams(params))
+}
+
+// DialEagerly is like DialStore, but soon reaches a store or a member of PD that returns, however long it was away.
+// After a minute without a call it stops trying, because the server may have left the cluster.
+func DialEagerly(address string) (*grpc.ClientConn, error) {
+	pauses := backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, MaxDelay: 500 * time.Millisecond}
+	params := grpc.ConnectParams{Backoff: pauses, MinConnectTimeout: 3 * time.Second}
+	return dial(address, grpc.WithConnectParams(params), grpc.WithIdleTimeout(time.Minute))
+}
+
+func dial(address string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	certificates, err := config.GetGlobalConfig().Security.ToTLSConfig()
 	if err != nil {
 		return nil, err
@@ -63,10 +76,9 @@ func DialStore(address string) (*grpc.ClientConn, error) {
 	if certificates != nil {
 		security = credentials.NewTLS(certificates)
 	}
-	return grpc.NewClient("passthrough:///"+address,
+	return grpc.NewClient("passthrough:///"+address, append(options,
 		grpc.WithTransportCredentials(security),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: connectLimit}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
-	)
+	)...)
 }

@@ -16,6 +16,12 @@ import (
 
 const maxReportedLocks = 16
 
+// ResolveKey is resolveIfExpired for only the key of this lock.
+func ResolveKey(ctx context.Context, kv *txnkv.Client, lock *txnlock.Lock, now uint64) (isAlive bool, _ error) {
+	lock.TxnSize = 0 // for a large transaction, client-go would resolve the whole region
+	return resolveIfExpired(ctx, kv, lock, now)
+}
+
 // ResolveExpired resolves the expired locks from r.Start to r.End, the oldest first. The records of the reply are
 // the oldest locks that still hold the change feed back, each a FeedLock in msgpack.
 //
@@ -38,8 +44,7 @@ func ResolveExpired(ctx context.Context, kv *txnkv.Client, r *protocol.Request, 
 		if ctx.Err() != nil {
 			return false
 		}
-		lock.TxnSize = 0 // for a large transaction, client-go would resolve the whole region
-		isAlive, err := resolveIfExpired(ctx, kv, lock, now)
+		isAlive, err := ResolveKey(ctx, kv, lock, now)
 		return err == nil && !isAlive
 	})
 	if len(left) < len(locks) { // a faulty store can keep a lock although it has acknowledged its removal
