@@ -43,6 +43,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         postpone_stop: returns a context in which ``stop`` leaves the servers running and reachable, and all calls of
             ``run`` share one event loop. Its end stops the cluster.
         save_data: kills the servers and copies their data into a folder, if they were made for this run.
+        expect_lost_store: before ``start``, gives the stores the timers for ``outage-replace-store``.
         pruner: frees the memory of a long simulated run.
         reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
         timers: returns those of the servers, also before ``start``; the defaults unless the run creates the cluster.
@@ -59,6 +60,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     upgrades: Upgrades | None = None
     hosts: UserHosts | None = None
     kubernetes: InKubernetes | None = None
+    expect_lost_store: Callable[[], None] | None = None
     pruner: Prunes | None = None
     reached: Mapping[str, int] = {}
     notes: Callable[[], Sequence[str]] = tuple

@@ -17,8 +17,10 @@ import msgspec
 
 from quorumquake.cluster.api import (
     AIM_AT_CHANGES,
+    KEEP_OUTAGES,
     PLACE_REPLICAS,
     RELAY_RAFT,
+    REPLACE_NODES,
     SET_FAILPOINTS,
     Capability,
     CombinedFaults,
@@ -58,6 +60,7 @@ from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.handovers import Handovers
 from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec
 from quorumquake.cluster.tikv.leases import why_no_drift
+from quorumquake.cluster.tikv.outages import TikvOutages
 from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
 from quorumquake.cluster.tikv.raft_relay import RaftRelay
@@ -140,9 +143,10 @@ class DockerCluster(TikvCluster):
         self.needs_relay = False
         self.keeps_drift = False
         self.set_up_for(RunNeeds())
+        self._outages = TikvOutages(self, self._renew_member)
         # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
         own = (self.clocks, self.disks, self.failpoints, Handovers(self.api, self.servers.name_at), _Membership(self))
-        self.faults = CombinedFaults(self.delays, *self.faults.parts, *own, self.relay)
+        self.faults = CombinedFaults(self.delays, *self.faults.parts, *own, self.relay, self._outages)
         self.upgrades = NodeUpgrades(self, next_release, self._replace) if next_release else None
         self._logs_since = time.time()
         self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
@@ -152,6 +156,7 @@ class DockerCluster(TikvCluster):
 
     def set_up_for(self, needs: RunNeeds) -> None:
         """Choose the configuration of new stores so that it meets the needs of a run."""
+        self._needs = needs
         self.setup = StoreSetup(self.layout.options, needs, self._find_limits)
 
     async def _diagnose(self, node: str) -> str:
@@ -280,6 +285,7 @@ class DockerCluster(TikvCluster):
         found[SET_FAILPOINTS] = Capability(available=True)  # only a running store can say more
         found[AIM_AT_CHANGES] = Capability(available=True)
         if self._origin == "for a run":
+            found[KEEP_OUTAGES] = found[REPLACE_NODES] = Capability(available=True)
             found[RELAY_RAFT] = Capability(available=True) if self.shares_machine else locality.NEEDS_THIS_MACHINE
         if self.clocks and found["drift"].available and not self.keeps_drift and self._why_no_drift:
             found["drift"] = Capability(available=False, reason=self._why_no_drift)
@@ -299,6 +305,7 @@ class DockerCluster(TikvCluster):
             super().facilities(),
             upgrades=self.upgrades,
             notes=notes,
+            expect_lost_store=lambda: self.set_up_for(self._needs._replace(lost_store=True)),
             timers=Timers if self._origin == "existing" else self.setup.timers,
             failure=lambda: self.relay.failure,
             postpone_stop=self.postpone_stop,
@@ -326,6 +333,8 @@ class DockerCluster(TikvCluster):
         else:
             await self._create(on_step)
         self._logs_since = time.time()
+        if self._needs.outages:
+            split_keys = [*split_keys, *self._outages.idle_keys.values()]
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
         if self.needs_failpoints:
             await self.failpoints.require(self.layout.image("tikv"))
@@ -475,6 +484,15 @@ class DockerCluster(TikvCluster):
         """Replace the container of a stopped server by one of this image; keep its log and its files."""
         await self._keep_log(node)
         await self.servers[node].alone(partial(self.hosts[node].replace, image))
+
+    async def _renew_member(self, node: str) -> None:
+        """Give a dead member of PD a new container without data, in which it will join the others; keep its log."""
+        host = self.hosts[node]
+        await self.servers.exits.look()  # an exit can be explained only while its container exists
+        await self._keep_log(node)
+        await self.servers[node].alone(partial(host.renew, self.layout.joining_command(node)))
+        for path, content in {CONFIG: self.setup.config("pd"), **self.setup.files("pd")}.items():
+            await host.write_file(path, content)
 
     async def _read_log(self, node: str, since_ns: int) -> bytes:
         return await self.hosts[node].read_log(since_ns + (self._remote.ahead_ns if self._remote else 0))

@@ -64,6 +64,10 @@ class Agenda:
         """Make all stops due."""
         self._stops = sorted((entry._replace(time=0) for entry in self._stops), key=_ORDER)
 
+    def stop_by(self, time: int) -> None:
+        """Move all later stops to this time."""
+        self._stops = [each._replace(time=time) if each.time > time else each for each in self._stops]
+
     def due(self, now: int, is_too_late: Callable[[Op], bool]) -> list[AgendaEntry]:
         """Discard the starts that are too late; return the due stops and the first due start of each queue, by time."""
         while self._starts and self._starts[0].time <= now:

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Final, cast
 import msgspec
 
 from quorumquake.cluster.api import ClientNetwork, Cut, Degradation, Evidence, Faults
-from quorumquake.cluster.api.faults import Aims, Failpoint, Failpoints, OwnFaults
+from quorumquake.cluster.api.faults import Aims, Failpoint, Failpoints, Outages, OwnFaults
 from quorumquake.cluster.api.raft import RaftMessages, RaftRule
 from quorumquake.harness.history.faults import NO_EFFECT
 
@@ -37,12 +37,14 @@ class Dead(_NodeEffect, frozen=True):
     """The node's process does not run: killed, or stopped by SIGTERM (``graceful``).
 
     With ``power_loss``, its disk also loses what was not synced; see ``Faults.cut_power`` for ``after_start_ms``.
+    With ``replaced``, the cluster gives the node up meanwhile; see ``Outages.retire``.
     """
 
     acts_on = "process"
     graceful: bool = False
     power_loss: bool = False
     after_start_ms: int = 0
+    replaced: bool = False
 
 
 class Paused(_NodeEffect, frozen=True):
@@ -238,7 +240,7 @@ async def reconcile(  # noqa: C901, PLR0911 (one for each kind of resource)
     """
     match resource:
         case ("process", node):
-            return await _reconcile_process(faults, node, before, after)
+            return await _reconcile_server(faults, node, before, after)
         case ("wall" | "rate" | "monotonic", _):
             return await _reconcile_clock(faults, resource, before, after)
         case ("disk-access" | "disk-speed" | "disk-space", _):
@@ -267,6 +269,23 @@ async def reconcile(  # noqa: C901, PLR0911 (one for each kind of resource)
 def is_dead(effects: Sequence[Effect]) -> bool:
     """Whether a process with these effects is dead."""
     return any(isinstance(effect, Dead) for effect in effects)
+
+
+def _is_replaced(effects: Sequence[Effect]) -> bool:
+    return any(isinstance(effect, Dead) and effect.replaced for effect in effects)
+
+
+async def _reconcile_server(faults: Faults, node: str, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
+    """Reconcile a server's process, and its place in the cluster, which changes only while it is dead."""
+    if _is_replaced(before) == _is_replaced(after):
+        return await _reconcile_process(faults, node, before, after)
+    if _is_replaced(after):
+        process = await _reconcile_process(faults, node, before, after)
+        place = await cast("Outages", faults).retire(node)
+    else:
+        place = await cast("Outages", faults).readmit(node)
+        process = await _reconcile_process(faults, node, before, after)
+    return Evidence(process.verified and place.verified, place.measured | process.measured)
 
 
 async def _reconcile_process(faults: Faults, node: str, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:

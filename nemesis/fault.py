@@ -119,6 +119,7 @@ class Fault(ABC):
         beyond_assumptions: whether it exceeds what TiKV promises to survive. Built-in kinds have it from their row.
         in_all: whether ``--nemesis all`` includes it, unless it is beyond the assumptions. False: only its name does.
         tried_again: whether an attempt that failed is followed by another one.
+        most_attempts: how often one fault is tried at most, if even a failed attempt disturbs the cluster.
         needs_majority: whether it starts and stops only while a majority of each role is connected.
         needs_calm: whether it starts only while the clients succeed, and no fault is in force that disrupts or slows.
             Such a fault keeps disruptive ones and its like waiting, and is dropped if it has waited too long itself.
@@ -142,6 +143,7 @@ class Fault(ABC):
     beyond_assumptions: ClassVar[bool] = False
     in_all: ClassVar[bool] = True
     tried_again: ClassVar[bool] = True
+    most_attempts: ClassVar[int | None] = None
     needs_majority: ClassVar[bool] = False
     needs_calm: ClassVar[bool] = False
     slows: ClassVar[bool] = False

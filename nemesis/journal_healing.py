@@ -9,11 +9,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults
+from quorumquake.cluster.api.faults import Outages
 from quorumquake.harness.history.run_folder import JournalEntry
 from quorumquake.nemesis.effects import DISKS, Dead, Effect, Resource, reconcile, timeout_s
 
@@ -114,6 +115,8 @@ async def _reset_all(
 async def _reset(faults: Faults, resource: Resource, effects: Sequence[Effect]) -> Evidence:
     """Bring one resource back to normal, whether or not ``effects`` are in force on it."""
     if resource[0] == "process":
+        if any(isinstance(effect, Dead) and effect.replaced for effect in effects):
+            await cast("Outages", faults).readmit(resource[1])
         with suppress(Exception):  # there may be no process to resume; the start decides about success
             await faults.resume(resource[1])
         return await faults.start(resource[1])

@@ -71,6 +71,7 @@ class Triggered(RaftFault, InstantFault):
     slows = True
     follows_tick = True
     percent_beside_all = 25
+    most_attempts = 2  # each may stall a disk or withhold entries for the whole of ``watch_s``
     real_ms = 4_000
     parameters = (
         Parameter("when", choice(*MESSAGE_NAMES), default="prepare-merge"),

@@ -8,11 +8,13 @@ from typing import Final
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.nemesis.admin_faults import Split
 from quorumquake.nemesis.clock_faults import PD_AHEAD_MS
 from quorumquake.nemesis.failpoint_faults import POSTPONING, SLEEP_MS
 from quorumquake.nemesis.membership_faults import RollingRestart
 from quorumquake.nemesis.network_faults import Degrade
+from quorumquake.nemesis.outage_schedule import calm_ns
 from quorumquake.nemesis.raft_strikes import TriggeredHold
 from quorumquake.nemesis.raft_triggers import Triggered
 from quorumquake.nemesis.registry import FAULTS
@@ -42,7 +44,10 @@ def scenario_notes(
         found = [*_on_targets(given.plan, fault, topology), *_on_parameters(given.plan, fault, topology)]
         # A drawn schedule meets these limits too, and its scenario must repeat without notes.
         if not is_shrunk and not _has_drawn_time(fault, topology, schedule.limit_ns):
-            found += [*_on_times(given.plan, fault, schedule.limit_ns, real=real), *_on_idle(fault.plan, topology)]
+            if fault.kind in OUTAGE_KINDS:
+                found += _on_outage(fault, schedule, topology)
+            else:
+                found += [*_on_times(given.plan, fault, schedule.limit_ns, real=real), *_on_idle(fault.plan, topology)]
         notes += [f"{fault_title(fault)}: {note}" for note in found]
     return notes
 
@@ -117,6 +122,17 @@ def _on_times(given: FaultParams, fault: PlannedFault, limit_ns: float, *, real:
     for name in ("reserve_ms", "after_start_ms"):
         if plan.get(name, 0) * MILLISECOND >= fault.duration:
             yield f"the fault lasts longer than for, which must include {name} = {plan[name]}"
+
+
+def _on_outage(outage: PlannedFault, schedule: Schedule, topology: Topology) -> Iterator[str]:
+    calm = calm_ns(topology.timers)
+    if outage.start < calm:
+        yield f"it begins later, after a calm of {calm / SECOND:g} s"
+    if outage.duration <= topology.timers.bound_ms * MILLISECOND:
+        yield f"it can prove no stall, because for is within the bound of {topology.timers.bound_ms / 1000:g} s"
+    for other in schedule.faults:
+        if other.id != outage.id and other.start < outage.stop and other.stop > outage.start - calm:
+            yield f"it runs alone after a calm of {calm / SECOND:g} s, so it does not overlap with fault {other.id}"
 
 
 def _on_idle(plan: FaultParams, topology: Topology) -> Iterator[str]:

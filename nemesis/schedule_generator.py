@@ -10,9 +10,11 @@ from quorumquake.harness.core.interfaces import PENDING, Context, Pending
 from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.nemesis.agenda import Agenda, LateSplits
 from quorumquake.nemesis.fault import InstantFault
 from quorumquake.nemesis.membership_faults import StoreReplacement
+from quorumquake.nemesis.outage_turn import OutageTurn
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, SHORTEST_NS
@@ -39,6 +41,9 @@ class ScheduleGenerator:
     which needs that majority. With ``one_at_a_time``, a lasting fault also waits until no other one is in force. With
     ``late_splits``, it adds the faults that these plan.
 
+    An outage is due one calm before its start. It ends all other faults, and none starts until its ``turn`` is over.
+    It lasts as long as planned, even beyond the time limit.
+
     Set ``awaits_clients`` to False if a scenario lists the operations: an idle client would never count as recovered.
 
     Times count from the first call of ``next``. No fault starts while ``held`` is set.
@@ -51,7 +56,9 @@ class ScheduleGenerator:
         real: bool = False,
         one_at_a_time: bool = False,
         late_splits: LateSplits | None = None,
+        turn: OutageTurn | None = None,
     ) -> None:
+        self._turn = turn or OutageTurn()
         self._late_splits = late_splits
         self._one_at_a_time = one_at_a_time
         self.held = False
@@ -59,8 +66,11 @@ class ScheduleGenerator:
         self._faults = {fault.id: fault for fault in schedule.faults}
         self._limit = schedule.limit_ns
         self._agenda = Agenda(self._queue_of)
+        self._outages = {
+            fault.id: fault.start - self._turn.calm_ns for fault in schedule.faults if fault.kind in OUTAGE_KINDS
+        }  # when each is due
         for fault in schedule.faults:
-            self._agenda.add(fault.start, fault.start_op())
+            self._agenda.add(self._outages.get(fault.id, fault.start), fault.start_op())
         self._attempts: dict[int, int] = {}
         self._verified: set[str] = set()  # the kinds of which a fault was verified
         self._origin: int | None = None
@@ -71,7 +81,7 @@ class ScheduleGenerator:
         self._clients = ClientRecovery()
         disruptive = {fault.kind for fault in schedule.faults if FAULTS[fault.kind].recovery_ms}
         # In a short run the wait is shorter, so that every kind occurs.
-        self._patience = min(PATIENCE_NS, self._limit / 2 / max(len(disruptive), 1))
+        self._patience = min(PATIENCE_NS, min([self._limit, *self._outages.values()]) / 2 / max(len(disruptive), 1))
 
     def _queue_of(self, op: Op) -> object:
         """Return the key of the queue in which ``op``, the start of a fault, waits until it may run.
@@ -79,6 +89,8 @@ class ScheduleGenerator:
         Starts with equal keys wait and expire for equal reasons.
         """
         fault = self._faults[op.value["id"]]
+        if fault.id in self._outages:
+            return fault.id
         return op.f, min(fault.duration, SHORTEST_NS), self._real and _takes_majority(fault)
 
     def next(self, ctx: Context) -> Op | Pending | None:
@@ -91,6 +103,10 @@ class ScheduleGenerator:
         if not any(isinstance(thread, str) for thread in ctx.free):
             return PENDING
         due = self._agenda.due(now, lambda op: self._is_too_late(op, now))
+        if self._outages and self._turn.fault_id is None:
+            self._turn.fault_id = next((each.fault_id for each in due if each.fault_id in self._outages), None)
+        if any(each.is_start and each.fault_id == self._turn.fault_id for each in due):
+            self._agenda.stop_by(now + RETRY_NS)
         for entry in sorted(due, key=lambda each: self._needs_calm(each.op)):  # a run can be valid without those
             op = entry.op
             if not self._must_wait(op, now):
@@ -122,6 +138,8 @@ class ScheduleGenerator:
 
     def _is_too_late(self, op: Op, now: int) -> bool:
         fault = self._faults[op.value["id"]]
+        if fault.id in self._outages:
+            return now > self._limit and fault.id != self._turn.fault_id
         if self._needs_calm(op) and now > fault.start + CALM_WAIT_NS:
             return True
         return now > fault.start and not self._fits(fault, now)
@@ -138,6 +156,11 @@ class ScheduleGenerator:
             return True
         if _is_stop(op):
             return False
+        if self._turn.fault_id is not None:
+            return not (op.value["id"] == self._turn.fault_id and self.is_quiet and self._turn.has_rested())
+        return self._waits_for_others(op, now)
+
+    def _waits_for_others(self, op: Op, now: int) -> bool:
         starting = [other for other, _ in self._open.values() if not _is_stop(other)]
         fault = self._faults[op.value["id"]]
         is_held = self.held or (self._one_at_a_time and fault.duration > 0 and self._has_lasting())
@@ -191,6 +214,8 @@ class ScheduleGenerator:
         if _is_stop(done):
             if done.error:
                 self._agenda.add(again, current, stop=True)
+            elif fault.id in self._outages:
+                self._turn.end()
             return
         verified = bool(done.value["evidence"].get("verified"))
         if verified:
@@ -223,6 +248,8 @@ class ScheduleGenerator:
     def _stop_of(self, fault: PlannedFault, began: int, done: Op) -> int:
         """Return when to undo a fault, in ns. Its injection began at ``began``, and completed with ``done``."""
         now = done.time
+        if fault.id in self._outages:
+            return now if done.error else now + fault.duration
         if done.error:
             return max(fault.stop, now)
         stop = max(began + fault.duration if self._real else fault.stop, now + SHORTEST_NS)
@@ -231,7 +258,8 @@ class ScheduleGenerator:
 
     def _may_retry(self, fault: PlannedFault, when: int) -> bool:
         attempts = self._attempts[fault.id] = self._attempts.get(fault.id, 0) + 1
-        if not FAULTS[fault.kind].tried_again:
+        kind = FAULTS[fault.kind]
+        if not kind.tried_again or attempts == kind.most_attempts:
             return False
         if fault.kind not in self._verified:
             return attempts < MAX_ATTEMPTS_UNVERIFIED

@@ -15,6 +15,7 @@ from quorumquake.cluster.api.requests import ClientRequests
 from quorumquake.cluster.facilities import ClientProcesses
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.harness.core.replaced import Replaced
+from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.nemesis.effects import Effect
 
 PD: Final = "pd"
@@ -35,6 +36,7 @@ class Topology(msgspec.Struct, frozen=True):
         zones: the nodes of each zone.
         replicas: the replicas of each region, for drawing faults before PD runs.
         tick_ms: Raft's tick, for drawing faults whose times depend on elections and leases.
+        timers: those of the servers, for drawing outages.
     """
 
     pds: tuple[str, ...]
@@ -46,6 +48,7 @@ class Topology(msgspec.Struct, frozen=True):
     zones: Mapping[str, tuple[str, ...]] = {}
     replicas: int = USUAL_REPLICAS
     tick_ms: int = QUICK_TICK_MS
+    timers: Timers = Timers()
 
     @property
     def has_spare_store(self) -> bool:

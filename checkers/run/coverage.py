@@ -27,6 +27,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.user_errors import MISTAKES
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, OK_CODE
+from quorumquake.harness.history.fault_table import OUTAGE, OUTAGE_KINDS
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_notes import count_request_faults
@@ -42,7 +43,7 @@ class Shown(msgspec.Struct):
     Attributes:
         main: successful operations before the final phase.
         final: successful operations of the final phase.
-        info: operations with an unknown outcome.
+        info: operations with an unknown outcome, except during outages.
         span: the times of the first and the last entry of the main phase.
         modes: how many transactions committed and read in each way.
         overlapped: whether two of them overlapped, if that is required.
@@ -142,7 +143,7 @@ class Coverage:
             main,
             final,
             operations=counts["ok"] + counts["fail"] + counts["info"],
-            info=counts["info"],
+            info=counts["info"] - (_unknown_in_outages(history) if OUTAGE in self._faults else 0),
             span=[int(times[0]), int(times[-1])] if len(times) else [],
             modes=modes_used(history) if self._counts_modes else {},
             overlapped=bool(main) and self._has_overlap(history, begin),
@@ -158,6 +159,7 @@ class Coverage:
         modes = shown.modes
         mistake = shown.mistake
         length_ns = min(shown.span[1] - shown.span[0], self._limit_ns) if shown.span else 0
+        length_ns -= sum(fault.end_ns - fault.start_ns for fault in _outages(injected))
         least_main = max(self._main, int(length_ns) * LEAST_PER_S // SECOND) if self._main else 0
         share = round(shown.info / shown.operations, 6) if shown.operations else 0.0
         proofs = FaultProofs(injected, self._faults, self._optional, self._named)
@@ -208,6 +210,18 @@ _MODES: Final = {
     "stale": "stale reads",
     "safe-ts": "reads at a replica's safe timestamp",
 }
+
+
+def _outages(faults: Sequence[InjectedFault]) -> list[InjectedFault]:
+    """Return the outages. A sound cluster may serve little during them, as under a leader with a slow disk."""
+    return [fault for fault in faults if fault.kind in OUTAGE_KINDS and fault.verified]
+
+
+def _unknown_in_outages(history: History) -> int:
+    """Count the operations with an unknown outcome that began during an outage."""
+    calls = calls_of(history)
+    began = history.time[calls.invoked[clients_work(history)[calls.invoked] & (calls.outcome == INFO_CODE)]]
+    return sum(int(((each.start_ns <= began) & (began < each.end_ns)).sum()) for each in _outages(faults_of(history)))
 
 
 def modes_missed(used: Mapping[str, int], modes: Sequence[str]) -> list[str]:

@@ -12,7 +12,7 @@ from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
-from quorumquake.harness.history.fault_table import FAILPOINT_PANIC, kinds_where
+from quorumquake.harness.history.fault_table import FAILPOINT_PANIC, OUTAGE_KINDS, kinds_where
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS, ServerExit
@@ -25,6 +25,7 @@ _FULL_DISK: Final = kinds_where(lambda row: row.disk == "fills")
 _BAD_DISK: Final = kinds_where(lambda row: row.disk in ("hangs", "fills"))  # writes hang or fail
 # For each cause that a log can name, the faults that bring it about. TiKV takes failed writes for a hanging disk, too.
 _EXCUSES: Final = ((DISK_FULL, _FULL_DISK), (DISK_HANGS, _BAD_DISK))
+_DISK_OUTAGES: Final = tuple(kind for kind in _BAD_DISK if kind in OUTAGE_KINDS)
 _LATE_NS: Final = 10 * SECOND  # a process ends only after its disk has let it go
 
 
@@ -113,12 +114,15 @@ class DiskExits:
         self._full = {each.node: each.time for each in exits if each.cause == "full"}
 
     def excuses(self, ended: ServerExit) -> bool:
-        """Whether a server has ended during a fault of its own disk, and its log names that as the cause."""
+        """Whether a server has ended during a fault of its own disk, and its log names that as the cause.
+
+        TiKV often ends before its log has the last line. So an outage of the disk needs none, unless it is a crash.
+        """
+        kinds = [kind for cause, kinds in _EXCUSES if any(map(cause.search, ended.lines)) for kind in kinds]
+        if ended.cause == "other" and not ended.out_of_memory:
+            kinds += _DISK_OUTAGES
         return not ended.failed_starts and any(
-            fault.start_ns <= ended.time <= fault.end_ns + _LATE_NS
-            for cause, kinds in _EXCUSES
-            if any(map(cause.search, ended.lines))
-            for fault in self._on(ended.node, kinds)
+            fault.start_ns <= ended.time <= fault.end_ns + _LATE_NS for fault in self._on(ended.node, kinds)
         )
 
     def doubts(self, ended: ServerExit) -> bool:

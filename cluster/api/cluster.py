@@ -81,7 +81,11 @@ AIM_AT_CHANGES: Final = "aim_at_changes"  # see ``cluster.api.faults.Aims``
 CUT_OFF_CLIENTS: Final = "cut_off_clients"
 SET_FAILPOINTS: Final = "set_failpoints"  # only on servers that the harness has created
 RELAY_RAFT: Final = "relay_raft"  # see ``cluster.api.raft.RaftMessages``
+KEEP_OUTAGES: Final = "keep_outages"  # see ``cluster.api.faults.Outages``
+REPLACE_NODES: Final = "replace_nodes"
 WHY_UNLISTED: Final = {
+    KEEP_OUTAGES: "it needs a cluster that the run creates: use --cluster sim or --cluster docker",
+    REPLACE_NODES: "it needs --cluster docker",
     RELAY_RAFT: "it needs --cluster docker, which creates the stores for this run",
     SET_FAILPOINTS: "it needs --cluster docker, and a TiKV that was built with failpoints",
     HURRY_COMMITS: "it needs a real TiKV with --client client-go, and no --target",
@@ -267,6 +271,22 @@ class CombinedFaults:
     add_raft_rule = _delegated("add_raft_rule")
     raft_tally = _delegated("raft_tally")
     remove_raft_rule = _delegated("remove_raft_rule")
+    retire = _delegated("retire")
+    readmit = _delegated("readmit")
+
+    async def prepare_outage(self, calm_s: float) -> None:
+        """Prepare the idle regions, if the cluster has any."""
+        if prepare := self.find("prepare_outage"):
+            await prepare(calm_s)
+
+    async def hold_down(self, node: str, *, on: bool) -> dict[str, Any]:
+        """Stop or resume the restarts of a server, if servers of this cluster can end themselves."""
+        return await hold(node, on=on) if (hold := self.find("hold_down")) else {}
+
+    async def revive(self, node: str) -> None:
+        """Start a server again if it has ended itself."""
+        if revive := self.find("revive"):
+            await revive(node)
 
     async def look(self) -> None:
         """Refresh the known leaders, if one of the combined fault injectors tracks them."""

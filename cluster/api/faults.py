@@ -242,6 +242,30 @@ class Membership(Protocol):
         ...
 
 
+class Outages(Protocol):
+    """The ability to keep a server away for minutes, and to replace it. ``Faults`` does not require it."""
+
+    async def prepare_outage(self, calm_s: float) -> None:
+        """Let each store lead an idle region, which then stays in place for ``calm_s``. Never raises."""
+        ...
+
+    async def hold_down(self, node: str, *, on: bool) -> dict[str, Any]:
+        """Stop or resume the restarts of a server that ends itself. Return facts about it, for the evidence."""
+        ...
+
+    async def revive(self, node: str) -> None:
+        """Start a server again if it has ended itself."""
+        ...
+
+    async def retire(self, node: str) -> Evidence:
+        """Let the cluster give up a dead server: a store loses its replicas, and a member of PD its membership."""
+        ...
+
+    async def readmit(self, node: str) -> Evidence:
+        """Undo ``retire``, so that the server can start: a store with its old data, a member of PD without any."""
+        ...
+
+
 class OwnFaults(Protocol):
     """The ability to run the commands of a hosts file. Only a cluster with such a file has it."""
 

@@ -54,6 +54,7 @@ class Servers:
     Attributes:
         exits: finds those that end by themselves.
         in_doubt: those whose data may be damaged. Until they serve again, an open port is no proof of a start.
+        held: those that stay down if they end by themselves.
         on_end: gets the number of each process that a fault has ended.
         diagnose: gets a server that did not start with a new cluster, and returns what is wrong with its configuration.
     """
@@ -64,6 +65,7 @@ class Servers:
         self._servers = {host.name: Server(host, self._stops, profile) for host in hosts}
         self.exits = ExitFinder(events, self._stops, profile)
         self.in_doubt: set[str] = set()
+        self.held: set[str] = set()
         self.on_end: Callable[[int], None] = lambda _: None
         self.diagnose: Callable[[str], Awaitable[str]] | None = None
         self._diagnosed: set[str] = set()
@@ -163,7 +165,7 @@ class Servers:
         """
         await self.exits.look()
         await asyncio.gather(*(self._note_service(node) for node in self))
-        given_up = self.exits.given_up()
+        given_up = self.exits.given_up() - self.held
         await asyncio.gather(*(node.start_again() for node in self if node.name in given_up))
 
     async def _note_service(self, node: Server) -> bool:

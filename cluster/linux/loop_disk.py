@@ -148,6 +148,13 @@ class LoopDisk:
             self._unmount()
             self._mount()
 
+    def wipe(self) -> None:
+        """Delete the files of the server."""
+        with self.opened() as root:
+            shutil.rmtree(_DATA, dir_fd=root)
+            os.mkdir(_DATA, dir_fd=root)
+            os.fsync(root)
+
     def remove(self) -> None:
         """Remove the mount, the loop device and the folder, as far as they exist."""
         self._unmount()

@@ -7,12 +7,14 @@ that all servers take part from the beginning.
 from __future__ import annotations
 
 from collections.abc import Coroutine, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from quorumquake.cluster.api import (
     ABILITIES,
     ASPECTS,
+    KEEP_OUTAGES,
     KILL_CLIENT,
     PLACE_REPLICAS,
     Capability,
@@ -35,6 +37,7 @@ from quorumquake.cluster.sim.mvcc import LOCK
 from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.peer import Peer
+from quorumquake.cluster.sim.probes import SimProbes
 from quorumquake.cluster.sim.region_machine import WriteEntry
 from quorumquake.cluster.sim.tikv import TikvServer
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -108,7 +111,7 @@ class SimCluster:
     def capabilities(self) -> Mapping[str, Capability]:
         """Return for each kind of fault whether the simulation models it."""
         unsupported = dict.fromkeys((*ASPECTS, KILL_CLIENT), Capability(available=False, reason=self.faults.reason))
-        supported = dict.fromkeys(("loss", "delay", *ABILITIES), Capability(available=True))
+        supported = dict.fromkeys(("loss", "delay", KEEP_OUTAGES, *ABILITIES), Capability(available=True))
         no_rules = Capability(available=False, reason="the simulated cluster has no placement rules")
         return self.faults.capabilities() | unsupported | supported | {PLACE_REPLICAS: no_rules}
 
@@ -118,7 +121,10 @@ class SimCluster:
         ``meter`` counts server events such as elections, ``pruner`` frees memory in long runs, and ``reached`` counts
         the rare situations that have occurred.
         """
-        return Facilities(meter=self.meter, pruner=self.pruner, reached=self.reached, timers=self._timers)
+        probes = partial(SimProbes, self._network, self._pd, self._tikv)
+        return Facilities(
+            meter=self.meter, pruner=self.pruner, reached=self.reached, timers=self._timers, probes=probes
+        )
 
     def _timers(self) -> Timers:
         election_ms = 2 * self._tikv[0].raft_config.election_ns // MILLISECOND

@@ -121,6 +121,12 @@ class ClusterLayout(msgspec.Struct, frozen=True):
         flags = _pd_flags(node, self.pds) if node.role == "pd" else _kv_flags(node, self.pd_addresses)
         return [PROGRAMS[node.role], *common, *flags]
 
+    def joining_command(self, name: str) -> list[str]:
+        """The command line of a member of PD that joins the others without data."""
+        usual = self.command(next(node for node in self.pds if node.name == name))
+        others = ",".join(f"http://{node.host_port}" for node in self.pds if node.name != name)
+        return [f"--join={others}" if word.startswith("--initial-cluster=") else word for word in usual]
+
 
 def config_of(
     options: DockerOptions, role: str, on_top: Sequence[str] = (), fitted: dict[str, Any] | None = None

@@ -278,6 +278,14 @@ class PdApi:
             for each in found.get("members") or ()
         ]
 
+    async def member_names(self) -> list[str]:
+        """Return the names of PD's members. Unlike ``members``, this does not wait for one that is down."""
+        return [each.get("name", "") for each in (await self._ask("GET", "/members")).get("members") or ()]
+
+    async def schedule_setting(self, name: str) -> Any:
+        """Return a setting in PD's table ``schedule``."""
+        return (await self._ask("GET", "/config/schedule"))[name]
+
     async def version(self) -> str:
         """Return PD's version."""
         return str((await self._ask("GET", "/version")).get("version", ""))
@@ -372,6 +380,18 @@ class PdApi:
         """Stop a scheduler, if it runs."""
         if name in await self.schedulers():
             await self._ask("DELETE", f"/schedulers/{name}")
+
+    async def pause_scheduler(self, name: str, seconds: int) -> None:
+        """Let a scheduler rest for this time."""
+        await self._ask("POST", f"/schedulers/{name}", {"delay": seconds})
+
+    async def change_setting(self, name: str, value: Any) -> None:
+        """Change a setting of PD while it runs."""
+        await self._ask("POST", "/config", {name: value})
+
+    async def remove_member(self, name: str) -> None:
+        """Remove a member from PD."""
+        await self._ask("DELETE", f"/members/name/{name}")
 
     async def stop_moving_replicas(self) -> None:
         """Keep PD from moving, adding and removing replicas, and from merging regions."""

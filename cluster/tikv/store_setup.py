@@ -15,6 +15,7 @@ from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.cluster.tikv import leases
 from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
 from quorumquake.cluster.tikv.layout import config_of, plain_settings, replicas_of, store_layers
+from quorumquake.cluster.tikv.outage_settings import SHORT_DOWN_TIME, STORE_DOWN_TIME, replacement_timers
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.timers import timers_of
 from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, draw_settings, refuses_titan, too_new_for
@@ -61,6 +62,8 @@ class RunNeeds(NamedTuple):
         seed: the seed from which ``--vary-settings`` draws; None without that option.
         churn: replicas will move all the time.
         raft_faults: single Raft messages will be lost or late.
+        outages: a server will fail for minutes.
+        lost_store: PD must replace the replicas of a store meanwhile.
     """
 
     stale_reads: bool = False
@@ -69,6 +72,8 @@ class RunNeeds(NamedTuple):
     seed: int | None = None
     churn: bool = False
     raft_faults: bool = False
+    outages: bool = False
+    lost_store: bool = False
 
 
 class StoreSetup:
@@ -164,7 +169,12 @@ class StoreSetup:
         given = laid_over(self._given, {"storage": self._chosen.get("storage", {})})
         unsafe = too_new_for(self.version)
         has_short_log = value_at(self._chosen, LOG_LIMIT) == SHORT_LOG
-        drawn = draw_settings(self._needs.seed, given, varies_log=has_short_log and self._needs.raft_faults)
+        drawn = draw_settings(
+            self._needs.seed,
+            given,
+            varies_log=has_short_log and self._needs.raft_faults,
+            has_outages=self._needs.outages,
+        )
         return as_lines({key: each for key, each in drawn.items() if key not in unsafe})
 
     def added(self) -> list[str]:
@@ -192,12 +202,23 @@ class StoreSetup:
         for role, name in (("tikv", file), ("pd", self._options.pd_config)):
             reasons = self._fitted[role].by_reason().items()
             notes += [f"changed in {name}, because {why}: {', '.join(each)}" for why, each in reasons]
+        if self._needs.lost_store:
+            notes += self._notes_on_lost_store()
         if isinstance(self._given_for_pd, UsageError):
             notes.append(f"warning: PD gets its paths, addresses and logs unchecked, because {self._given_for_pd}")
         if self._needs.seed is not None and (unsafe := too_new_for(self.version)):
             notes.append(f"not varied, because of a known panic in TiKV {self.version}: {', '.join(unsafe)}")
         if replicas_of(self._options) == 1 and self._needs.store_faults:
             notes.append(f"warning: {ONE_REPLICA}")
+        return notes
+
+    def _notes_on_lost_store(self) -> list[str]:
+        options = self._options
+        notes = []
+        if keys := [key for key in replacement_timers(self._chosen) if value_at(self._given, key) is not None]:
+            notes.append(f"the outage replaces the values in {options.kv_config} of {', '.join(keys)}")
+        if options.pd_config:
+            notes.append(f'the outage overrides {options.pd_config} with {STORE_DOWN_TIME} = "{SHORT_DOWN_TIME}"')
         return notes
 
     def describe(self) -> dict[str, list[str]]:
@@ -221,6 +242,8 @@ class StoreSetup:
         found: dict[str, dict[str, Any]] = {}
         if self._needs.churn and self._lacks(_SMALLEST_INGESTED):
             found["small snapshots would not be ingested as files"] = {_SMALLEST_INGESTED: "0KB"}
+        if self._needs.lost_store:  # they depend on each other, so they also replace the user's values
+            found["PD must replace a store's replicas within one outage"] = replacement_timers(self._chosen)
         if not self._options.kv_config:
             return found
         found |= self._for_open_files() | self._for_free_space()

@@ -41,17 +41,23 @@ LOG_LIMIT: Final = "raftstore.raft-log-gc-count-limit"
 SHORT_LOG: Final = 30
 LONG_LOG: Final = 10_000
 _OF_THE_LOG: Final = {LOG_LIMIT: (SHORT_LOG, SHORT_LOG, LONG_LOG), "raftstore.merge-max-log-gap": (8, 25)}
+# Only for runs with outages. A store whose disk hangs ends itself never, or after the shortest time that TiKV accepts.
+HANG_TIMEOUT: Final = "raftstore.disk-hang-timeout"
+NEVER_ENDS: Final = "0s"
+ENDS_SOON: Final = "30s"
 # Before v8.5.2, a leader that is deposed can panic with this setting (tikv#17868). In v8.1 it is off by default.
 SAFE_SINCE: Final[Mapping[str, Release]] = {"raftstore.max-apply-unpersisted-log-limit": (8, 5, 2)}
 
 
-def draw_settings(seed: int, given: Table, *, varies_log: bool = False) -> dict[str, Any]:
+def draw_settings(seed: int, given: Table, *, varies_log: bool = False, has_outages: bool = False) -> dict[str, Any]:
     """Return a random value, by dotted key, for each variable TiKV setting that ``given`` does not set.
 
     ``given`` is the user's configuration, including the API version. ``varies_log`` adds the limits of Raft's log.
     """
     streams = Streams(seed).below("settings")
     choices = {**CHOICES, **_OF_THE_LOG} if varies_log else CHOICES
+    if has_outages:
+        choices = {**choices, HANG_TIMEOUT: (NEVER_ENDS, ENDS_SOON)}
     keys = [key for key in choices if value_at(given, key) is None]
     if refuses_titan(given):
         keys = [key for key in keys if ".titan." not in key]

@@ -22,6 +22,7 @@ from quorumquake.harness.core.interfaces import CheckContext, Generator
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import Feature, Phase
+from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.nemesis.registry import NEMESES
 from quorumquake.nemesis.schedule import MARGIN_NS, Schedule
@@ -90,7 +91,7 @@ def spread_out(schedule: Schedule, first: Collection[str] = ()) -> Schedule:
     found = []
     for fault in sorted(schedule.faults, key=lambda fault: fault.kind not in first):
         start = ended + calm_ns
-        if start + fault.duration + MARGIN_NS < schedule.limit_ns:
+        if fault.kind not in OUTAGE_KINDS and start + fault.duration + MARGIN_NS < schedule.limit_ns:
             number = len(schedule.faults) + len(found) + 1
             found.append(msgspec.structs.replace(fault, id=number, start=start))
             ended = start + fault.duration

@@ -12,6 +12,7 @@ from typing import Final, Literal, NamedTuple
 from quorumquake.harness.core.op import UPGRADE
 
 RAFT: Final = "raft"
+OUTAGE: Final = "outage"
 FAILPOINT_PANIC: Final = "failpoint-panic"
 
 
@@ -188,9 +189,21 @@ TABLE: Final = (
     NemesisRow("churn", "regions split, move and merge all the time", [
         KindRow("churn", "churn", "Regions split, moved and merged {span}"),
     ], in_deep=True),
+    NemesisRow(OUTAGE, "one server fails for minutes, while the others must serve", [
+        KindRow("outage-kill", "outage_faults", "{nodes} {was} dead {when}", is_grave=True),
+        KindRow("outage-pause", "outage_faults", "{nodes} {was} paused {when}", is_grave=True),
+        KindRow("outage-partition", "outage_faults", _CUT_OFF, is_grave=True),
+        KindRow("outage-disk-stall", "outage_faults", "{nodes} had a stalled disk {when}", is_grave=True, disk="hangs"),
+        KindRow("outage-disk-slow", "outage_faults", "{nodes} had a slow disk {when}", is_grave=True, disk="hangs"),
+        KindRow("outage-disk-full", "outage_faults", "{nodes} had a full disk {when}", is_grave=True, disk="fills"),
+        KindRow("outage-replace-store", "outage_faults", "{nodes} {was} dead {when}, for PD to replace {its} replicas",
+                is_grave=True),
+        KindRow("outage-replace-pd", "outage_faults", "{nodes} {was} dead and removed from PD {when}", is_grave=True),
+    ], is_explored=False),  # it has rounds of its own
 )  # fmt: skip
 
 _NEMESES: Final = {row.name: row for row in TABLE}
+OUTAGE_KINDS: Final = tuple(kind.name for kind in _NEMESES[OUTAGE].kinds)
 _KINDS: Final = {kind.name: kind for row in TABLE for kind in row.kinds} | {
     UPGRADE: KindRow(UPGRADE, "", "{nodes} {was} upgraded {span}")  # a history records its steps like faults
 }

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from quorumquake.cluster.api import READ_REPLICAS, Capability, Cluster, Node
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
-from quorumquake.cluster.facilities import Session
+from quorumquake.cluster.facilities import Session, facilities_of
 from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.service import RemoteService, ServiceCluster
@@ -35,7 +35,8 @@ from quorumquake.harness.config.options import RUN, UNNAMED_HOSTS, RunOptions
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.history.fault_table import kind_row, needs_disks
+from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.history.fault_table import OUTAGE, kind_row, needs_disks
 from quorumquake.nemesis.registry import (
     ALL,
     CHURN,
@@ -190,7 +191,15 @@ def needs_of(options: RunOptions) -> RunNeeds:
         seed=options.seed if options.vary_settings else None,
         churn=CHURN in options.nemesis,
         raft_faults=RAFT in options.nemesis,
+        outages=OUTAGE in options.nemesis,
     )
+
+
+def timers_for(options: RunOptions) -> Timers:
+    """Return the timers that a new cluster in Docker, or a simulated one, will have. It needs no engine."""
+    if options.docker:
+        return StoreSetup(options.docker, RunNeeds()).timers()
+    return facilities_of(SimCluster(Streams(options.seed), deep=options.deep)).timers()
 
 
 def settings_of(options: RunOptions) -> list[str]:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Sequence
+from functools import partial
 
 import msgspec
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.facilities import UserHosts
+from quorumquake.cluster.facilities import UserHosts, facilities_of
 from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.harness.config.fault_choice import MINUS, FaultChoice
 from quorumquake.harness.config.options import RUN, RunOptions
@@ -17,12 +18,15 @@ from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Settings
-from quorumquake.harness.history.fault_table import needs_disks, nemesis_row
+from quorumquake.harness.history.fault_table import OUTAGE, needs_disks, nemesis_row
 from quorumquake.harness.run.clusters import (
     offer_of,
+    timers_for,
 )
 from quorumquake.nemesis.blast_radius import narrow, require_allowed
 from quorumquake.nemesis.clock_faults import StaleLease
+from quorumquake.nemesis.outage_faults import ReplacedStore
+from quorumquake.nemesis.outage_schedule import cycle_s, draw_with_outages
 from quorumquake.nemesis.registry import (
     ALL,
     DEEP,
@@ -104,6 +108,8 @@ def fit_faults(
     """
     if options.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in choice.injected:
         raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
+    if OUTAGE in choice.injected:
+        _refuse_beside_outage(options, choice)
     capabilities = cluster.capabilities()
     # With ``all``, the selection says what the cluster lacks, although the run does not have all that it supports.
     selection = select([*choice.injected, ALL] if choice.removed else choice.injected, capabilities, cluster.nodes)
@@ -123,11 +129,13 @@ def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Setti
     """Leave out the expendable nemeses for which the run has no time. A stored run or a scenario keeps its choice."""
     if not choice.expendable or choice.left_out or options.faults is not None:
         return choice
+    others = [name for name in choice.injected if name != OUTAGE]
+    taken_s = outage_limit_s(options, [OUTAGE]) if OUTAGE in choice.injected else 0
     left_out = choose_left_out(
-        [name for name in choice.injected if name not in choice.added or _is_disruptive(name)],
+        [name for name in others if name not in choice.added or _is_disruptive(name)],
         choice.expendable,
         Streams(options.seed)("left out"),
-        limit_ns=options.time_limit_ns,
+        limit_ns=options.time_limit_ns - round(taken_s * SECOND),
         election_ns=QUICK_ELECTION_NS if settings.has_quick_elections else ELECTION_NS,
     )
     kept = tuple(name for name in choice.injected if name not in left_out)
@@ -137,10 +145,12 @@ def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Setti
 def topology_of(options: RunOptions, cluster: Cluster, workload: Workload, selection: Selection) -> Topology:
     """Return what the schedule must know of a run's cluster and keys."""
     topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
+    if OUTAGE in options.nemesis:
+        topology = msgspec.structs.replace(topology, timers=facilities_of(cluster).timers())
     if (servers := options.docker) is None:
         return topology
     # Stored runs without Raft faults must draw the same faults again, and these never depended on --pd-config.
-    replicas = replicas_of(servers) if RAFT in options.nemesis else servers.replicas or topology.replicas
+    replicas = replicas_of(servers) if {RAFT, OUTAGE} & set(options.nemesis) else servers.replicas or topology.replicas
     return msgspec.structs.replace(topology, replicas=replicas, tick_ms=servers.tick_ms or topology.tick_ms)
 
 
@@ -149,27 +159,65 @@ def make_schedule(
 ) -> Schedule:
     """Return the faults that a scenario names, or draw them."""
     if options.faults is None:
+        draw = partial(_draw_faults, options=options, choice=choice, topology=topology, settings=settings)
+        if OUTAGE in names_of(selection.kinds):
+            streams = Streams(options.seed).below("nemesis")
+            return draw_with_outages(selection.kinds, topology, streams, options.time_limit_ns, draw)
         if options.simulated:
             _require_time(options, selection.kinds, topology)
-        streams = Streams(options.seed).below("nemesis")
-        schedule = draw_schedule(
-            selection.kinds,
-            topology,
-            streams,
-            interval_ns=options.interval_ns,
-            limit_ns=options.time_limit_ns,
-            calm_start=options.simulated,
-            elections=settings.elections,
-            calm_end_ns=short_run_calm_ns(options.time_limit_ns) if choice.left_out else 0,
-        )
-        if RAFT in choice.added:
-            schedule = thinned(schedule, streams("thinned"))
-        schedule = tightened(schedule) if choice.left_out else schedule
-        return schedule.with_parameters(StaleLease.kind, back_ms=round(options.lease_step_s * 1000))
+        return draw(selection.kinds, options.time_limit_ns)
     for fault in options.faults:
         if fault.kind in selection.skipped:
             raise EnvironmentFailure(f"the fault {fault.kind} is not available here: {selection.skipped[fault.kind]}")
     return complete_schedule(options.faults, topology, options.time_limit_ns)
+
+
+def _draw_faults(
+    kinds: Sequence[str],
+    limit_ns: int,
+    *,
+    options: RunOptions,
+    choice: FaultChoice,
+    topology: Topology,
+    settings: Settings,
+) -> Schedule:
+    streams = Streams(options.seed).below("nemesis")
+    schedule = draw_schedule(
+        kinds,
+        topology,
+        streams,
+        interval_ns=options.interval_ns,
+        limit_ns=limit_ns,
+        calm_start=options.simulated,
+        elections=settings.elections,
+        calm_end_ns=short_run_calm_ns(limit_ns) if choice.left_out else 0,
+    )
+    if RAFT in choice.added:
+        schedule = thinned(schedule, streams("thinned"))
+    schedule = tightened(schedule) if choice.left_out else schedule
+    return schedule.with_parameters(StaleLease.kind, back_ms=round(options.lease_step_s * 1000))
+
+
+def outage_limit_s(options: RunOptions, nemeses: Sequence[str]) -> float:
+    """Return the time limit that suits one outage beside the other nemeses; 0 if the run can have no outage."""
+    if OUTAGE not in nemeses or not (options.docker or options.simulated):
+        return 0.0
+    return float(cycle_s(timers_for(options), len(nemeses) - 1))
+
+
+def announce_outages(schedule: Schedule, cluster: Cluster) -> None:
+    """Let the cluster shorten its timers if PD must replace a store's replicas."""
+    expect = facilities_of(cluster).expect_lost_store
+    if expect and any(fault.kind == ReplacedStore.kind for fault in schedule.faults):
+        expect()
+
+
+def _refuse_beside_outage(options: RunOptions, choice: FaultChoice) -> None:
+    if RAFT in choice.injected:
+        remedy = f"add {MINUS}{RAFT} to --nemesis" if RAFT in choice.added else "omit one of them"
+        raise UsageError(f"{OUTAGE} does not work with {RAFT}, whose relay hides that a store is unreachable: {remedy}")
+    if len(options.releases) > 1:
+        raise UsageError(f"{OUTAGE} does not work with --upgrade-to, whose steps would end it early: omit one of them")
 
 
 def notes_on_faults(options: RunOptions, schedule: Schedule, topology: Topology) -> tuple[str, ...]:

@@ -47,7 +47,7 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
     if nemesis is not None:
         faults = nemesis.generator()
         faults.awaits_clients = spec.operations is None
-        main = any_of(main, time_limit(faults, limit_ns))
+        main = any_of(main, time_limit(faults, limit_ns + nemesis.overtime_ns))
     healing = [] if nemesis is None else [on_nemesis(nemesis.healing())]
     final = phases(*_final_phases(run))
     return wrapped("all", phases(wrapped("main", main), *healing, wrapped("final", deferred(lambda: final))))

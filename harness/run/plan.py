@@ -49,12 +49,14 @@ from quorumquake.harness.run.clusters import (
     offer_of,
 )
 from quorumquake.harness.run.fault_planning import (
+    announce_outages,
     choose_faults,
     fit_faults,
     keeping_disks,
     limit_to_hosts,
     make_schedule,
     notes_on_faults,
+    outage_limit_s,
     topology_of,
 )
 from quorumquake.harness.run.stored import features_of
@@ -123,6 +125,7 @@ def plan_run(spec: RunSpec) -> Plan:
     faults, selection = fit_faults(spec, _chosen_faults(spec), cluster, features.settings)
     topology = topology_of(spec, cluster, workload, selection)
     schedule = make_schedule(spec, faults, selection, topology, features.settings)
+    announce_outages(schedule, cluster)
     notes = notes_on_faults(spec, schedule, topology)
     if hosts := facilities_of(cluster).hosts:
         schedule = limit_to_hosts(spec, schedule, hosts, Keyspace(workload.name, run_id))
@@ -275,11 +278,12 @@ def spec_of(
             options = _suited_to(added, options, asked.given_to_workload)
     faults = choose_faults(options, added_nemeses)
     options = keeping_disks(options, faults)
+    outage_s = 0 if "time-limit" in asked.given else outage_limit_s(options, faults.injected)
     load = ChosenLoad(options.rate, options.concurrency)
     if asked.has_auto_rate:
         load = choose_load(options, keeps_concurrency="concurrency" in asked.given)
     return RunSpec(
-        **vars(options) | faults.spec_fields() | load._asdict(),
+        **vars(options) | faults.spec_fields() | load._asdict() | {"time_limit_s": outage_s or options.time_limit_s},
         extends=asked.may_extend,
         accepted=asked.accepted,
         client_reason=asked.client_reason,

@@ -72,6 +72,13 @@ class DockerLikeFaults(SimFaults):
         self.joined.discard(node)
         return Evidence(verified=True, measured={"state": "gone"})
 
+    async def retire(self, node: str) -> Evidence:
+        assert not self._nodes[node].alive
+        return self._disk(f"{node} is retired", on=True)
+
+    async def readmit(self, node: str) -> Evidence:
+        return self._disk(f"{node} is retired", on=False)
+
     async def shuffle(self, what: str, on: bool) -> Evidence:
         (self.shuffled.add if on else self.shuffled.discard)(what)
         return Evidence(verified=True, measured={"scheduler": on})

@@ -11,9 +11,11 @@ from quorumquake.cluster.api import (
     CUT_OFF_CLIENTS,
     DISTURB_REQUESTS,
     HURRY_COMMITS,
+    KEEP_OUTAGES,
     KILL_CLIENT,
     QUEUED_DELAY,
     RELAY_RAFT,
+    REPLACE_NODES,
     Capability,
     Failpoints,
     Faults,
@@ -25,7 +27,7 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.nemesis.registry import FAULTS, NEMESES, beyond_assumptions, expand, select
 
 OF_CLIENTS = {KILL_CLIENT, CUT_CONNECTIONS, CUT_OFF_CLIENTS, HURRY_COMMITS, DISTURB_REQUESTS}
-OF_AIMS = {AIM_AT_CHANGES, QUEUED_DELAY, RELAY_RAFT}
+OF_AIMS = {AIM_AT_CHANGES, QUEUED_DELAY, RELAY_RAFT, KEEP_OUTAGES, REPLACE_NODES}
 METHODS = sorted({method for fault in FAULTS.values() for method in fault.needs} - OF_CLIENTS - OF_AIMS)
 EVERYTHING = dict.fromkeys([*METHODS, *ASPECTS, *OF_CLIENTS, *OF_AIMS], Capability(available=True))
 SIMULATED = SimCluster(Streams(1)).capabilities()

@@ -192,7 +192,7 @@ small_topologies = st.builds(
 @given(seeds, kind_sets, small_topologies)
 def test_every_plan_has_a_target_in_the_smallest_cluster(seed, kinds, topology):
     several = {"zone-loss", *NEMESES["aimed"].kinds, *NEMESES["raft"].kinds}  # these need several stores
-    kinds = [kind for kind in kinds if kind not in several]
+    kinds = [kind for kind in kinds if kind not in (*several, *NEMESES["outage"].kinds)]
     schedule = draw_schedule(kinds, topology, Streams(seed), interval_ns=2 * SECOND, limit_ns=60 * SECOND)
     for fault in schedule.faults:
         if "on" in fault.plan:

@@ -274,6 +274,14 @@ class DockerHost:
             self.image = image
         remove_container(self._engine, old)  # the volume stays, because the new container uses it
 
+    async def renew(self, command: Sequence[str]) -> None:
+        """Replace the container of a stopped server by one with this command. Its files and its log are lost."""
+        await self._engine.call(remove_container, self._engine, self._server)
+        if self.disk:
+            await self.disk.call(self.disk.files.wipe)
+        self._spec = msgspec.structs.replace(self._spec, command=command)
+        await self._engine.call(self._create_server, self.image)
+
     async def find_network(self) -> None:
         """Find the process that holds the node's network, and a way into it that works with our rights.
 

@@ -28,6 +28,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageE
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.history.fault_table import OUTAGE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -111,7 +112,7 @@ def _run_length_s(spec: RunSpec, anomaly: Anomaly, asked: ShrinkOptions) -> floa
     """Return the time limit of each repeat. Raises UsageError if the search has no time for one."""
     if asked.round_time_s:
         length_s = asked.round_time_s
-    elif keeps_times(spec) or spec.operations is not None:
+    elif keeps_times(spec) or spec.operations is not None or OUTAGE in spec.nemesis:
         length_s = spec.time_limit_s
     else:
         wanted_s = max(_LENGTH_MARGIN * (anomaly.end_ns or 0) / SECOND, min(spec.time_limit_s, _USUAL_LENGTH_S))

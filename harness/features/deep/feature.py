@@ -60,6 +60,7 @@ class Deep(Feature):
         by_tick = _USUAL._replace(region_ms=_ELECTION_TICKS * tick_ms + _ELECTION_MARGIN_MS)
         settings.elections = _USUAL if self._keeps_settings else by_tick
         settings.has_quick_elections = not self._keeps_settings and tick_ms == QUICK_TICK_MS
+        settings.settles = True
         settings.collects_garbage = settings.counts_modes = not spec.uses_raw
         if spec.library and not spec.library.allows_garbage_collection:
             settings.collects_garbage = False
@@ -130,6 +131,8 @@ class Deep(Feature):
         return {COLLECT: self._collect}
 
     async def _collect(self, op: Op) -> Op:
+        if self.run.nemesis and self.run.nemesis.is_in_outage:  # the scan for locks would wake every region
+            op = op.replace(value={"id": op.value["id"]})
         if "safe_point" in op.value:
             op = op.replace(value={**op.value, "safe_point": self.run.limit_safe_point(op.value["safe_point"])})
         return await collect(self._collector, op)
