@@ -279,11 +279,12 @@ def spec_of(
     faults = choose_faults(options, added_nemeses)
     options = keeping_disks(options, faults)
     outage_s = 0 if "time-limit" in asked.given else outage_limit_s(options, faults.injected)
+    length: dict[str, Any] = {"time_limit_s": outage_s or options.time_limit_s}
     load = ChosenLoad(options.rate, options.concurrency)
     if asked.has_auto_rate:
         load = choose_load(options, keeps_concurrency="concurrency" in asked.given)
     return RunSpec(
-        **vars(options) | faults.spec_fields() | load._asdict() | {"time_limit_s": outage_s or options.time_limit_s},
+        **vars(options) | faults.spec_fields() | load._asdict() | length,
         extends=asked.may_extend,
         accepted=asked.accepted,
         client_reason=asked.client_reason,

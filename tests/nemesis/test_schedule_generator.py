@@ -78,6 +78,10 @@ def test_a_kind_that_was_never_verified_gets_more_attempts():
     assert len(play([TRANSFER], lambda _time, _f: True)) == MAX_ATTEMPTS_UNVERIFIED
 
 
+def test_a_fault_that_stalls_a_disk_while_it_waits_for_its_trigger_gets_two_attempts():
+    assert len(play([PlannedFault(1, "raft-power-loss", 0, 0, {})], lambda _time, _f: True)) == 2
+
+
 def test_a_lasting_fault_does_not_start_after_its_planned_stop():
     seen = PlannedFault(1, "pause", 0, 2 * SECOND, PAUSE.plan)
     done = play([seen, PAUSE], lambda time, f: f == "start-pause" and time >= 6)

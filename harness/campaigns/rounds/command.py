@@ -65,7 +65,8 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             given = {name: value for name, value in typed.items() if name in FIXED_IN_ROUNDS}
             tally = RoundsTally(typed.get("seed", secrets.randbits(32)), workload, given)
         sample = _checked_sample(tally)
-        usable, tally.nemeses = survey(stack.enter_context(workers(options.scheduler, simulated=False)), sample)
+        machines = stack.enter_context(workers(options.scheduler, simulated=False))
+        usable, tally.nemeses, tally.outages = survey(machines, sample)
         if folder is None:
             folder = new_folder(tally.seed, typed)
             stack.enter_context(reserved(folder))
@@ -109,8 +110,8 @@ def _checked_sample(tally: RoundsTally) -> RoundOrder:
     return sample
 
 
-def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worker], tuple[str, ...]]:
-    """Return one machine for each Docker engine that can plan the sample round, and the nemeses that all support.
+def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worker], tuple[str, ...], tuple[str, ...]]:
+    """Return a machine for each Docker engine that can plan the sample round, and the common nemeses and outages.
 
     Two rounds on one engine would need the same subnet, and would slow each other down.
 
@@ -138,4 +139,5 @@ def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worke
     for note in dict.fromkeys(note for each in surveys for note in each.notes):
         say(note)
     nemeses = tuple(name for name in surveys[0].nemeses if all(name in each.nemeses for each in surveys))
-    return list(by_engine.values()), nemeses
+    outages = tuple(name for name in surveys[0].outages if all(name in each.outages for each in surveys))
+    return list(by_engine.values()), nemeses, outages

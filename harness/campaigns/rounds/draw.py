@@ -2,7 +2,7 @@
 
 A round has few faults, and mostly one way to lock, to commit and to read, because one can repair what another broke
 ("swarm testing"). Half of these rounds are variants of earlier rounds that reached rare states. Between them come
-the rounds of ``focus.py`` and of ``of_programs.py``.
+the rounds of ``focus.py``, of ``outages.py``, and of programs.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from statistics import median
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
-from quorumquake.harness.campaigns.rounds import focus
+from quorumquake.harness.campaigns.rounds import focus, outages
 from quorumquake.harness.campaigns.rounds.focus import FOCUSES, Choices
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, RoundsTally
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import CLIENT, SERVERS
 from quorumquake.harness.core.rng import Stream, Streams, by_weight
-from quorumquake.harness.history.fault_table import nemesis_row
+from quorumquake.harness.history.fault_table import OUTAGE, nemesis_row
 from quorumquake.harness.run.asked import read_asked_run
 from quorumquake.nemesis.registry import CHURN, NEMESES, RAFT
 from quorumquake.workloads.parts.hot_account import HOT_NEEDS, LONG_RUN
@@ -57,6 +57,7 @@ _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leadi
 _PROGRAMS_EVERY: Final = 6  # rounds; about that share of TiKV's past bugs needed only the transactional API
 _FIT_PROGRAMS: Final = {*SERVERS, "client-anomalies", "known", "only-new"}  # any other option asks for a workload
 
+_OUTAGE_EVERY: Final = 3  # rounds
 _FOCUS_EVERY: Final = 3  # rounds
 _SHAPE_CLUSTERS: Final = {*OF_CLUSTERS, "pd", "kv", "kv-config", "pd-config"}  # a focus needs its own tick and replicas
 
@@ -95,6 +96,32 @@ def next_length_s(rounds: Sequence[Round]) -> int:
     return min(max(math.ceil(missing_s), _SHORTEST_S), _LONGEST_S)
 
 
+def draw_next(tally: RoundsTally) -> Recipe:
+    """Draw the next round of a search, and count it in the tally.
+
+    Outages are counted apart, so that a seed draws the same other rounds with and without them.
+    """
+    tally.drawn += 1
+    others = [name for name in tally.nemeses if name != OUTAGE]
+    if tally.outages and (tally.drawn % _OUTAGE_EVERY == 2 or set(others) <= set(outages.COMPANIONS)):
+        tally.outages_drawn += 1
+        return _draw_outage(tally, tally.outages_drawn)
+    return draw_recipe(tally, tally.drawn - tally.outages_drawn, others)
+
+
+def _draw_outage(tally: RoundsTally, number: int) -> Recipe:
+    """Draw the round with the outage whose turn it is. ``number`` counts these rounds, from 1."""
+    stream = Streams(tally.seed)("outage", number)
+    name = tally.outages[(tally.seed + number - 1) % len(tally.outages)]
+    lacking = _beyond_driver(tally.given)
+    workload = tally.workload or stream.choice([each for each in WORKLOADS if each not in lacking])
+    options, workload_options = _draw_options(stream, workload, tally.given, lacking, None)
+    options |= {option: value for option, value in outages.CLUSTER.items() if option in options}
+    seed = focus.draw_seed(stream, outages.TURNS[name].settings)
+    nemeses = (*outages.draw_companions(stream, tally.nemeses), OUTAGE)
+    return Recipe(workload, seed, nemeses, options, workload_options, name)
+
+
 def draw_recipe(tally: RoundsTally, number: int, nemeses: Sequence[str]) -> Recipe:
     """Draw a round: a new one, a variant of a round that reached rare states, a focused one, or one of programs.
 
@@ -120,14 +147,21 @@ def draw_recipe(tally: RoundsTally, number: int, nemeses: Sequence[str]) -> Reci
             seed = parent.seed
         else:
             drawn_nemeses = parent.nemeses
-    options = _draw_values(stream, _open_options(workload, tally.given, lacking), parent.options if parent else {})
-    if {**options, **tally.given}.get("read-from") not in ("stale", MIXED):
+    return Recipe(workload, seed, drawn_nemeses, *_draw_options(stream, workload, tally.given, lacking, parent))
+
+
+def _draw_options(
+    stream: Stream, workload: str, given: Mapping[str, Any], lacking: Sequence[Any], parent: Recipe | None
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Draw the options of a round's run, and those of its workload."""
+    options = _draw_values(stream, _open_options(workload, given, lacking), parent.options if parent else {})
+    if {**options, **given}.get("read-from") not in ("stale", MIXED):
         options.pop("staleness", None)
     # The options of a workload may depend on each other, such as a total and its accounts.
-    of_workload = {} if tally.given.get("workload-opt") else OF_WORKLOADS.get(workload, {})
+    of_workload = {} if given.get("workload-opt") else OF_WORKLOADS.get(workload, {})
     of_workload = {name: [each for each in values if each not in lacking] for name, values in of_workload.items()}
     workload_options = _draw_values(stream, of_workload, parent.workload_options if parent else {})
-    return Recipe(workload, seed, drawn_nemeses, options, workload_options)
+    return options, workload_options
 
 
 def _possible_focuses(given: Mapping[str, Any], nemeses: Sequence[str]) -> list[str]:
@@ -149,7 +183,8 @@ def _draw_focused(stream: Stream, kind: str, given: Mapping[str, Any]) -> Recipe
     choices = {**_open_options(focus.WORKLOAD, given, ()), **focus.LOAD, **chosen.options}
     del choices["staleness"]
     options = _draw_values(stream, choices, {})
-    return Recipe(focus.WORKLOAD, chosen.draw_seed(stream), chosen.nemeses, options, focus.WORKLOAD_OPTIONS, kind)
+    seed = focus.draw_seed(stream, chosen.settings)
+    return Recipe(focus.WORKLOAD, seed, chosen.nemeses, options, focus.WORKLOAD_OPTIONS, kind)
 
 
 def _draw_parent(stream: Stream, rounds: Sequence[Round]) -> Recipe | None:

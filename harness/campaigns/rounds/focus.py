@@ -55,12 +55,13 @@ class Focus(msgspec.Struct, frozen=True):
     needs: tuple[str, ...] = ()
     settings: Mapping[str, Any] = {}
 
-    def draw_seed(self, stream: Stream) -> int:
-        """Draw a seed for the round's run that gives the stores these settings."""
-        while True:
-            seed = stream.below(2**32)
-            if self.settings.items() <= draw_settings(seed, {}, varies_log=True).items():
-                return seed
+
+def draw_seed(stream: Stream, settings: Mapping[str, Any]) -> int:
+    """Draw a seed for a round's run that gives the stores these settings."""
+    while True:
+        seed = stream.below(2**32)
+        if settings.items() <= draw_settings(seed, {}, varies_log=True, has_outages=True).items():
+            return seed
 
 
 FOCUSES: Final = {

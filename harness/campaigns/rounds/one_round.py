@@ -23,20 +23,23 @@ from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
 from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
 from quorumquake.harness.campaigns.rounds.focus import focused_spec
+from quorumquake.harness.campaigns.rounds.outages import TURNS, outage_spec, possible_turns
 from quorumquake.harness.campaigns.rounds.summary import Key, why_no_data
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round
 from quorumquake.harness.check.findings import failure_finding, findings_of
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
-from quorumquake.harness.core.errors import ExitCode, describe
+from quorumquake.harness.core.errors import ExitCode, UsageError, describe
 from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.fault_table import OUTAGE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.run_folder import SCENARIO
 from quorumquake.harness.run.clusters import offer_of, settings_of
+from quorumquake.harness.run.fault_planning import outage_limit_s
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
@@ -85,11 +88,13 @@ class EngineSurvey(msgspec.Struct, frozen=True):
         engine: the id of the engine.
         nemeses: the wanted nemeses that work there.
         notes: sentences for the user on the other nemeses, and on the configuration of the stores.
+        outages: the names of the outages that are wanted and work there.
     """
 
     engine: str
     nemeses: tuple[str, ...]
     notes: tuple[str, ...] = ()
+    outages: tuple[str, ...] = ()
 
 
 def round_spec(order: RoundOrder) -> RunSpec:
@@ -118,9 +123,18 @@ def _with_rare_client_kills(spec: RunSpec) -> RunSpec:
     return dataclasses.replace(spec, nemesis_interval_s=interval_s)
 
 
+def fitted_length(order: RoundOrder) -> RoundOrder:
+    """Return the order of a round; if it has an outage, with the length that this needs."""
+    if OUTAGE not in order.recipe.nemeses:
+        return order
+    return msgspec.structs.replace(order, length_s=outage_limit_s(round_spec(order), order.recipe.nemeses))
+
+
 def plan_round(order: RoundOrder, out: str) -> Plan:
     """Plan the run of a round, which will record below the folder ``out``."""
     plan = plan_run(dataclasses.replace(round_spec(order), out=out))
+    if order.recipe.focus in TURNS:
+        return plan_run(outage_spec(plan, order.recipe.focus))
     return plan_run(focused_spec(plan, order.recipe.focus)) if order.recipe.focus else plan
 
 
@@ -132,8 +146,9 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
         EnvironmentFailure: no engine answers, or it lacks a nemesis that the user has named.
     """
     spec = round_spec(sample)
-    notes = list(notes_of([plan_run(spec).cluster]))
-    wanted = sample.given.get("nemesis", usual_nemeses())
+    plan = plan_run(spec)
+    notes = list(notes_of([plan.cluster]))
+    wanted = sample.given.get("nemesis", (*usual_nemeses(), OUTAGE))
     offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
     if "nemesis" in sample.given:
         select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
@@ -142,8 +157,11 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
         reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes) for name in wanted}
         nemeses = tuple(name for name in wanted if not reasons[name])
         notes += [f"no round has {name}: {reason}" for name, reason in reasons.items() if reason]
+    outages = possible_turns(plan) if OUTAGE in nemeses else ()
+    if not outages and OUTAGE in sample.given.get("nemesis", ()):
+        raise UsageError(f"{OUTAGE} needs three replicas or three members of PD, and no upgrade")
     with closing(Engine()) as engine:
-        return EngineSurvey(engine.call_blocking(engine.api.info).get("ID", ""), nemeses, tuple(notes))
+        return EngineSurvey(engine.call_blocking(engine.api.info).get("ID", ""), nemeses, tuple(notes), outages)
 
 
 class _Stopwatch(Watcher):

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.campaigns.loop import Counted, Source, WorkerFailure
-from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s, states_of
-from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, run_round
+from quorumquake.harness.campaigns.rounds.draw import draw_next, next_length_s, states_of
+from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, fitted_length, run_round
 from quorumquake.harness.campaigns.rounds.summary import anomaly_groups, deserves_folder, why_no_data
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import write_tally
@@ -50,19 +50,17 @@ class Rounds(Source[RoundResult]):
     def draw(self, worker: Worker) -> Callable[[], RoundResult]:
         """Draw and announce the next round."""
         tally = self._tally
-        tally.drawn += 1
-        recipe = draw_recipe(tally, tally.drawn, tally.nemeses)
+        recipe = draw_next(tally)
         length_s = self._length_s or next_length_s(tally.rounds)
+        scratch = None if worker.address else str(self._folder)
+        groups = anomaly_groups(tally.rounds)
+        order = fitted_length(RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, groups))
         where = f" on {worker.address}" if worker.address else ""
         words = [recipe.workload]
         if recipe.workload != PROGRAMS:
             words += ["--nemesis", ",".join(recipe.nemeses) or "none", *recipe.choices()]
-        say(f"round {tally.drawn}{where}, {length_s:g} s: {' '.join(words)}")
-        scratch = None if worker.address else str(self._folder)
-        groups = anomaly_groups(tally.rounds)
-        return partial(
-            run_round, RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, groups)
-        )
+        say(f"round {tally.drawn}{where}, {order.length_s:g} s: {' '.join(words)}")
+        return partial(run_round, order)
 
     def record(self, place: int, outcome: RoundResult, worker: Worker) -> Counted:
         """Add a round that has begun to the tally, and give up a machine on which none begins."""

@@ -10,6 +10,7 @@ from quorumquake.harness.campaigns.tally import Tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import AcceptedAnomaly
+from quorumquake.harness.history.fault_table import OUTAGE
 
 PROGRAMS: Final = "fuzz"  # stands for the workload in a round that runs the programs of ``fuzz``
 
@@ -24,7 +25,7 @@ class Recipe(msgspec.Struct, frozen=True):
         seed: the seed of the run. It decides the settings of the stores, and the times and triggers of the faults.
         options: the drawn options of ``quorumquake run``, as a user would write them.
         workload_options: the drawn options of the workload.
-        focus: the only kind of Raft fault in a focused round; otherwise empty.
+        focus: the only kind of Raft fault in a focused round, or the name of its outage; otherwise empty.
     """
 
     workload: str
@@ -36,7 +37,7 @@ class Recipe(msgspec.Struct, frozen=True):
 
     def choices(self) -> list[str]:
         """Return the drawn options as phrases, such as ``--commit async`` and ``accounts=40``."""
-        phrases = [f"(only {self.focus})"] if self.focus else []
+        phrases = [f"({'' if OUTAGE in self.nemeses else 'only '}{self.focus})"] if self.focus else []
         for name, value in self.options.items():
             if isinstance(value, bool):
                 phrases.append(f"--{name}" if value else f"no --{name}")
@@ -86,9 +87,13 @@ class RoundsTally(Tally):
 
     Attributes:
         nemeses: the nemeses from which it drew last.
+        outages: the names of the outages that take turns.
+        outages_drawn: how many of the drawn rounds have one.
     """
 
     rounds: list[Round] = msgspec.field(default_factory=list)
     nemeses: tuple[str, ...] = ()
     search: Literal["rounds"] = "rounds"
     schema_version: Literal[1] = 1
+    outages: tuple[str, ...] = ()
+    outages_drawn: int = 0

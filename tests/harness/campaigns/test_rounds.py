@@ -318,7 +318,7 @@ def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
 
     first, twin = (Scripted(lambda _: EngineSurvey("a", ("kill", "clock"))) for _ in range(2))
     other = Scripted(lambda _: EngineSurvey("b", ("kill", "pause")))
-    assert survey([Scripted(no_engine), first, twin, other], None) == ([first, other], ("kill",))
+    assert survey([Scripted(no_engine), first, twin, other], None) == ([first, other], ("kill",), ())
     with pytest.raises(EnvironmentFailure, match="no engine"):
         survey([Scripted(no_engine)], None)
 
