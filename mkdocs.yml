@@ -90,6 +90,7 @@ nav:
       - reference/driver-protocol.md
       - reference/raft.md
       - reference/settling.md
+      - reference/stalls.md
       - reference/failpoints.md
       - reference/planted-bugs.md
       - reference/gate-file.md

@@ -335,6 +335,23 @@ _OF_CLUSTER: Final = {
         "A replica was in a zone that the placement rules forbid."),
 }  # fmt: skip
 
+_OF_PROGRESS: Final = {
+    "stalled-region": Description("progress", "Stalled region",
+        "A region did not serve within the bound, although its majority was healthy and connected."),
+    "stalled-key": Description("progress", "Stalled key",
+        "A key could not be read and locked within the bound, although its region served and no live lock held it."),
+    "stalled-replica": Description("progress", "Stalled replica",
+        "After the faults, a replica that was behind applied nothing within the bound."),
+    "stalled-timestamps": Description("progress", "Stalled timestamps",
+        "PD gave no timestamp within the bound, although its majority was healthy and connected."),
+    "stalled-resolved-ts": Description("progress", "Stalled resolved timestamp",
+        "A region took writes, but its resolved timestamp stood still for the bound, and no live lock held it back."),
+    "stalled-library": Description("progress", "Stalled client library",
+        "The client library kept failing to write a key, while an unchanged leader served direct requests for it."),
+    "diverged-records": Description("progress", "Diverged records",
+        "Two replicas had applied the same Raft log, but had different records above the safe point."),
+}  # fmt: skip
+
 GROUPS: Final[Mapping[str, Mapping[str, Description]]] = {
     "Transactions": _OF_TRANSACTIONS,
     "Accounts": _OF_ACCOUNTS,
@@ -343,6 +360,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Description]]] = {
     "Payments": _OF_PAYMENTS,
     "Stored data": _OF_DATA,
     "The change feed": _OF_FEED,
+    "Stalls and replicas": _OF_PROGRESS,
     "Programs of fuzz": _OF_PROGRAMS,
     "Libraries behind a driver": _OF_DRIVERS,
     "The cluster": _OF_CLUSTER,

@@ -53,11 +53,13 @@ class Settings:
     elections: ElectionTimes | None = None  # how long a fault must last to depose a leader; None: it need not
     has_quick_elections: bool = False
     collects_garbage: bool = False
+    settles: bool = False  # a cluster in Docker that the run creates is probed after the final reads
     traces_requests: bool = False
     optional_modes: tuple[str, ...] = ()  # ways to commit and to read that the run tries, but does not require
     counts_modes: bool = False  # the results count the ways to commit and to read, even if none is required
     explained: frozenset[str] = frozenset()  # checkers explain more than the first anomalies of these names
     cold_keys: Mapping[int, bytes] = field(default_factory=dict)  # of a deep run, by number; set when it begins
+    lone_key: bytes | None = None  # its region must get no other writes; set when the run begins
 
 
 class AddedFaults(NamedTuple):

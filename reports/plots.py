@@ -161,7 +161,7 @@ def by_kind(faults: Sequence[InjectedFault]) -> dict[str, list[InjectedFault]]:
 def draw_faults(axes: Any, kinds: Mapping[str, Sequence[InjectedFault]], length: int) -> None:
     """Draw a row for each kind of fault, on a time axis of ``length`` ns."""
     axes.set_title("upgrade" if set(kinds) == {UPGRADE} else "faults and upgrade" if UPGRADE in kinds else "faults")
-    _rows(axes, [_label(kind) for kind in kinds])
+    name_rows(axes, [_label(kind) for kind in kinds])
     for row, faults in enumerate(kinds.values()):
         colour = WRONG if faults[0].exceeds_assumptions else BAND
         axes.axhline(row, color=GRID, linewidth=0.7, zorder=0)
@@ -318,7 +318,7 @@ def leader_figure(terms: Mapping[str, Sequence[Term]], faults: Sequence[Injected
 
     def draw(axes: Any) -> None:
         axes.set_title("leaders")
-        _rows(axes, ["PD" if group == "pd" else _label(group) for group in names])
+        name_rows(axes, ["PD" if group == "pd" else _label(group) for group in names])
         for row, group in enumerate(names):
             _draw_terms(axes, row, terms[group][:_TERMS], end)
         share_time((axes,), faults, end, shade=(axes,))
@@ -361,7 +361,7 @@ def _draw_named(axes: Any, row: int, times: tuple[int, int], node: str, end: int
         axes.text(begin + 0.004 * span, row, name, va="center", ha="left", fontsize=9, color=INK)
 
 
-def _rows(axes: Any, names: Sequence[str]) -> None:
+def name_rows(axes: Any, names: Sequence[str]) -> None:
     """Label the y axis with one row for each name, from the top."""
     axes.grid(visible=False)
     axes.set_yticks(range(len(names)), names)

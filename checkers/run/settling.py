@@ -1,6 +1,7 @@
 """Judges the operation ``settle``, in which the harness waits for regions and locks to come to rest after the faults.
 
-A replica or a merge may only be slow, so it leaves the run unknown. A lock that stays contradicts a store's answer.
+A lock that stays contradicts a store's answer. Any other obstacle leaves this verdict unknown; ``checkers.progress``
+decides whether it is a stall.
 """
 
 from __future__ import annotations
@@ -32,6 +33,11 @@ def _read_settle(history: History) -> tuple[Op, Op, SettleResult]:
         raise Undecided(f"the wait for regions and locks has no result: {entries[-1].error or error}") from None
 
 
+def had_probes(history: History) -> bool:
+    """Return whether ``settle`` has recorded its probes, which it did not in earlier versions."""
+    return any(op.f == SETTLE and isinstance(op.value, dict) and "led" in op.value for op in history.nemesis_ops())
+
+
 def find_stuck_locks(history: History) -> Iterator[Finding]:
     """Yield a finding for each lock that resolves do not remove. Raise Undecided if anything else has not settled."""
     invocation, completion, result = _read_settle(history)
@@ -53,5 +59,7 @@ def describe_settling(history: History) -> str:
     replicas = "the stores do not reveal their replicas and merges"
     if result.replicas:
         replicas = f"{count(result.replicas, 'replica')} caught up"
+    if result.led is not None:
+        replicas += f", {result.led} led; the records of {count(result.compared, 'region')} compared"
     locks = f"{count(result.resolved, 'lock')} resolved, {result.alive} not expired"
     return f"{count(result.regions, 'region')} took a write, {replicas}; {locks}"

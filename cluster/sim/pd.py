@@ -316,6 +316,16 @@ class PdMember(RaftNode):
         return self._raft.lease_valid() or (self._transfer_term == leadership.term and leadership.transferee is None)
 
     @property
+    def raft(self) -> Raft:
+        """This member's part of the Raft group."""
+        return self._raft
+
+    @property
+    def safe_point(self) -> int:
+        """The safe point of garbage collection, as applied here."""
+        return self._machine.state.safe_point
+
+    @property
     def last_ts(self) -> int:
         """A timestamp below all that this member and later leaders will hand out. Meaningful only while it leads."""
         return self._oracle.last

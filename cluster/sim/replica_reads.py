@@ -159,6 +159,11 @@ class ResolvedTs:
         newest = max(ready, key=lambda known: (known[0], known[2]), default=None)
         self._known = [*((newest,) if newest else ()), *later, (version, index, ts)]
 
+    @property
+    def newest(self) -> int:
+        """The highest resolved timestamp that this replica has heard of; 0 if there is none."""
+        return max((known[2] for known in self._known), default=0)
+
     def reached(self, ts: int, version: int, applied: int) -> bool:
         """Return whether a replica that has applied its log up to index ``applied`` has all commits up to ``ts``.
 

@@ -172,13 +172,6 @@ class PdApi:
             raise PdError(f"the id of the keyspace {self.access.keyspace} is not known yet")
         return key if self.access.raw and not self._key_prefix else encode_key(self._key_prefix + key)
 
-    def key_in(self, region: PdRegion, suffix: bytes) -> bytes | None:
-        """Return the first client's key of a region plus ``suffix``; None if that key is not in the region."""
-        start = max(region.start, self.encode(b""))
-        if self._key_prefix or not self.access.raw:
-            start = decode_key(start).removeprefix(self._key_prefix or b"")
-        return start + suffix if region.contains(self.encode(start + suffix)) else None
-
     # Questions.
 
     async def keyspace(self) -> dict[str, Any]:

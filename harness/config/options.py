@@ -263,6 +263,9 @@ class RunOptions:
     change_feed: bool = check_option(
         False, FLAG, "Follow TiKV's change feed, and check it against what the clients wrote and read.", off=False
     )
+    probes: bool = check_option(
+        False, FLAG, "Probe each region beside the workload, and report one that stops serving.", off=False
+    )
     client_anomalies: str = check_option(
         "unknown",
         choice("unknown", "fail", "ignore"),

@@ -11,7 +11,7 @@ from quorumquake.harness.core.stall_bound import Timers
 Kind = Literal["timestamps", "region", "key", "resolved-ts", "replica", "library"]
 Subject = tuple[Kind, int, str]  # an attempt's kind, region and name
 LockState = Literal[
-    "untried",  # the probes must not resolve it yet
+    "untried",  # the probes must not resolve it yet, or have no client for that
     "alive",  # by PD's time
     "resolved",  # a store has acknowledged its removal
     "undecided",  # the attempt to resolve it failed
@@ -63,12 +63,15 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
         node: the server that was asked last.
         error: why it did not serve; empty if it did.
         is_late: an earlier probe was served after its deadline.
-        mark: a position whose change is progress: an applied index, a resolved timestamp, or a lock's start_ts.
+        mark: a position whose change is progress: an applied index, a resolved timestamp, the identity of a lock, or
+            the epoch that a store has rejected.
         lock: the state of the lock that is in the way, if one is.
         leaders: the servers that may lead, as far as PD and the answers say.
-        voters: the sets of which each must have a majority; two while the members change.
+        voters: the sets of which each must have a majority; two while the members change. Empty if the
+            probe itself was at fault.
         epoch: that of the region, as PD knows it.
         replicas: once the bound has passed, each store's replica, or why there is none.
+        failures: of a library, when its last failed operations on the key began.
     """
 
     kind: Kind
@@ -83,6 +86,7 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
     voters: tuple[tuple[str, ...], ...] = ()
     epoch: tuple[int, int] | None = None
     replicas: dict[str, ReplicaState | str] | None = None
+    failures: tuple[int, ...] = ()
 
     @property
     def subject(self) -> Subject:

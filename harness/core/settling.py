@@ -59,6 +59,8 @@ class SettleResult(msgspec.Struct, frozen=True, kw_only=True):
         alive: how many locks stayed because they had not expired.
         survivors: the locks that stayed although a store had acknowledged their removal.
         unsettled: half a sentence for each other thing for which the harness waited in vain.
+        led: how many replicas served as leaders; None in the runs of earlier versions.
+        compared: for how many regions the records of all replicas were compared.
     """
 
     regions: int
@@ -67,3 +69,5 @@ class SettleResult(msgspec.Struct, frozen=True, kw_only=True):
     alive: int
     survivors: list[SurvivingLock]
     unsettled: list[str]
+    led: int | None = None
+    compared: int = 0

@@ -41,7 +41,7 @@ FEATURES: list[type[Feature]] = [
     ColdKeys,
     Settling,  # after the features that add to the final phase, so that no transaction is open
     MvccEvidence,  # before FeedWatch, which records the safe point that is left
-    FeedWatch,  # after Settling, which writes; before LongValues, so that it records the bytes in the store
+    FeedWatch,  # after Settling, which resolves locks; before LongValues, so that it records the bytes in the store
     FailFast,
     GiveUp,  # it must see the end of all that belongs to the main phase
     Pruning,

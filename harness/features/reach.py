@@ -13,6 +13,7 @@ import msgspec
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.reach import ELECTIONS, MERGES, SPLITS, Reach
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Results
@@ -38,7 +39,12 @@ class ReachWatch(Feature):
         self._folder = self.run.folder
         self._elections = _Elections(self._folder.leaders)
         self._errors: list[str] = []
+        self._moved = 0  # leaders, by ``settle``
         return True
+
+    def observe(self, op: Op) -> None:
+        if op.f == SETTLE and op.process == NEMESIS and "led" in op.value:
+            self._moved = max(op.value["led"] - op.value["regions"], 0)
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
@@ -59,6 +65,9 @@ class ReachWatch(Feature):
         verified = self.run.nemesis.verified if self.run.nemesis else {}
         try:
             reach = self._elections.complete(await self._meter.read())
+            if elections := reach.counts.get(ELECTIONS):  # no client worked during those of ``settle``
+                counts = {**reach.counts, ELECTIONS: max(elections - self._moved, 0)}
+                reach = msgspec.structs.replace(reach, counts=counts)
             self._folder.write_json(self._folder.reach, _with_faults(reach, verified))
         except Exception as error:  # noqa: BLE001 (see the class)
             self._errors.append(describe(error)[0])

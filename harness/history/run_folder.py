@@ -32,6 +32,7 @@ COLUMNS = "columns.bin"
 JOURNAL = "journal.jsonl"
 LEADERS = "leaders.jsonl"
 FEED = "feed.jsonl"
+PROBES = "probes.jsonl"
 REQUESTS = "requests.bin"
 EXITS = "exits.json"
 REACH = "reach.json"
@@ -66,6 +67,7 @@ class RunFolder:
         self.journal = path / JOURNAL
         self.leaders = path / LEADERS
         self.feed = path / FEED
+        self.probes = path / PROBES
         self.requests = path / REQUESTS
         self.exits = path / EXITS
         self.reach = path / REACH

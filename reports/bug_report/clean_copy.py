@@ -68,7 +68,7 @@ class CleanCopy:
         self._copy(_copy_unchanged, source.requests)
         if not self.hides_cluster:
             self._copy(self._clean_json, source.reach)
-            self._copy(self._clean_json_lines, source.feed)
+            self._copy(self._clean_json_lines, source.feed, source.probes)
             self._copy(_clean_log, *sorted(source.logs.glob("*.log")), source.clients)
         if source.is_long:
             self.left_out["other epochs"] = "only the first ones with an anomaly are included"

@@ -14,11 +14,12 @@ from quorumquake.cluster.sim.bugs import (
     reads,
     regions,
     scans,
+    stalls,
     transactions,
 )
 from quorumquake.cluster.sim.bugs.bug import Bug
 
-_MODULES: Final = (transactions, pessimistic_locks, clients, reads, raft, regions, scans, pd, change_feed)
+_MODULES: Final = (transactions, pessimistic_locks, clients, reads, raft, regions, scans, pd, change_feed, stalls)
 BUGS: Final[Mapping[str, Bug]] = {
     bug.name: bug for module in _MODULES for bug in vars(module).values() if isinstance(bug, Bug)
 }

@@ -33,7 +33,7 @@ from quorumquake.workloads.parts.registry import make_workload
 _INHERITED: Final = (
     *("seed", "concurrency", "rate", "workload-opt", "nemesis-interval", "lease-step", "upgrade-to"),
     *("locks", "commit", "read-from", "staleness", "value-size", "deep", "vary-settings", "api-version"),
-    *("model", "readback", "change-feed", "client-anomalies", "zones", "round-trips", "client-zone"),
+    *("model", "readback", "change-feed", "probes", "client-anomalies", "zones", "round-trips", "client-zone"),
     *CLIENT,  # a stored run has only placeholders for commands
 )
 # The ways of transactions that ``mixed`` stands for, the plainest first.

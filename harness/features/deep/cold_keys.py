@@ -248,6 +248,7 @@ class ColdKeys(Feature):
             self._store = ColdStore(stores.open())
             if self._has_lone_key:
                 await split_off(self._store.lone_key, self.run.cluster.faults)
+                self.settings.lone_key = self._store.lone_key
             self.settings.cold_keys = {**dict(enumerate(self._store.keys)), LONE_KEY: self._store.lone_key}
             yield
 

@@ -1,1 +1,1 @@
-"""The last step of a run with ``raft`` or ``churn``: regions and locks must come to rest."""
+"""Probes whether the cluster serves, and ends a run by waiting for its regions and locks to come to rest."""

@@ -1,111 +1,211 @@
-"""Ends a run with ``raft`` or ``churn`` by the operation ``settle``, which waits for regions and locks to come to rest.
-
-Clients need only a majority of each region, and only the regions of their keys. So they notice neither a replica that
-is stuck, nor a merge or a lock that blocks other keys.
-"""
+"""Joins the probes, the operation ``settle``, their checkers and their section of the report to a run."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
-from collections.abc import Awaitable, Callable
-from typing import Final
+import errno
+from collections.abc import AsyncIterator, Iterator
+from functools import partial
 
 import msgspec
 
 from quorumquake.checkers.invariants import Invariant
+from quorumquake.checkers.progress.checker import ProgressChecker
 from quorumquake.checkers.run import settling
+from quorumquake.cluster.api.probes import Probes
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.generators import at_times, on_nemesis, phases
-from quorumquake.harness.core.interfaces import Checker, Generator
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, describe
+from quorumquake.harness.core.generators import at_times, observed, on_nemesis, phases
+from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
-from quorumquake.harness.core.settling import SettleResult
-from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, wrapped_store
+from quorumquake.harness.core.probes import Begin, Conditions, End
+from quorumquake.harness.core.settling import SweptLock
+from quorumquake.harness.core.time import Clock
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import BackgroundTask, CheckCase, Feature, NemesisOps, Phase
 from quorumquake.harness.features.settling.locks import LockProbe
+from quorumquake.harness.features.settling.prober import Prober
+from quorumquake.harness.features.settling.record import ProbeRecord
+from quorumquake.harness.features.settling.steps import settle
+from quorumquake.harness.features.settling.surroundings import FaultWatch, KeyWatch
+from quorumquake.harness.features.settling.watch import Watch
+from quorumquake.harness.history.fault_table import OUTAGE
+from quorumquake.harness.history.run_folder import PROBES, RunFolder, open_regular
 from quorumquake.nemesis.registry import CHURN, RAFT
-
-PATIENCE_S: Final = 90.0  # without progress; an election takes up to 20 s, and a region reports to PD every 60 s
-PAUSE_S: Final = 0.5  # between two looks
-HTTP_S: Final = 10.0  # for an answer of PD or of a status port
+from quorumquake.workloads.parts.registry import prefix_of
 
 
-async def wait_until_settled(look: Callable[[], Awaitable[list[str]]]) -> list[str]:
-    """Call ``look`` until it returns no obstacle, or their number has not fallen for a long time; return the last."""
-    clock = asyncio.get_running_loop()
-    fewest = math.inf
-    deadline = math.inf
-    while obstacles := await look():
-        if len(obstacles) < fewest:
-            fewest = len(obstacles)
-            deadline = clock.time() + PATIENCE_S
-        elif clock.time() >= deadline:
-            break
-        await asyncio.sleep(PAUSE_S)
-    return obstacles
+def _watches(spec: RunSpec) -> bool:
+    """Return whether probes run beside the workload, and not only after it."""
+    return spec.probes or OUTAGE in spec.nemesis
 
 
 class Settling(Feature):
-    """Adds ``settle`` and its checker. It follows the final reads, so these still meet what the faults have left."""
+    """Probes the cluster. ``settle`` follows the final reads, so these still meet what the faults have left.
+
+    If the probes themselves fail, the run goes on without them, and is unknown.
+    """
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return spec.docker is not None and not {RAFT, CHURN}.isdisjoint(spec.nemesis)
+        return _watches(spec) or spec.docker is not None
+
+    @property
+    def _creates_cluster(self) -> bool:
+        return self.spec.simulated or self.spec.cluster_choice.new_servers
+
+    def refuse(self, workload: Workload) -> None:
+        if not self.spec.simulated and not self.spec.cluster_choice.real_tikv:
+            raise UsageError("--probes needs a cluster of TiKV: omit it")
+        if not self._creates_cluster and not prefix_of(workload):
+            raise UsageError(f"--probes writes only below the keys of the workload, and {self.spec.workload} has none")
+
+    # The run.
 
     def join(self) -> bool:
-        from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415 (a check loads no client)
-
-        if not build.is_available():
-            self.run.warn(f"without Go {build.needed_go()}, the run cannot verify that regions and locks settle")
+        if not (_watches(self.spec) or self.settings.settles or {RAFT, CHURN} & {*self.spec.nemesis}):
             return False
+        if not self.spec.simulated:
+            from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415 (a check loads no client)
+
+            if not build.is_available():
+                self.run.warn(f"without Go {build.needed_go()}, the run cannot verify that regions and locks settle")
+                return False
+        self._prefix = b"" if self._creates_cluster else prefix_of(self.run.workload)
+        self._faults = FaultWatch()
+        self._keys = KeyWatch(self.run.workload)
+        self._prober: Prober | None = None
+        self._watching = asyncio.Lock()
+        self._is_settling = False
+        self._safe_point = 0
+        self._failure = ""
         return True
 
-    def nemesis_ops(self) -> NemesisOps:
-        return {SETTLE: self._carry_out}
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        async with contextlib.AsyncExitStack() as stack:
+            self._record = self._open_record(stack)
+            self._probes = None
+            with self._noting_failure():
+                self._probes = await self._open_probes(stack)
+            if _watches(self.spec):
+                self.run.watcher.say(f"the bound for stalls is {self._record.begin.timers.describe()}")
+            try:
+                yield
+            finally:
+                if self._prober is not None:
+                    await self._prober.close()
+                with contextlib.suppress(OSError):  # the checker misses this entry
+                    self._record.add(End(self._failure))
+
+    def _open_record(self, stack: contextlib.AsyncExitStack) -> ProbeRecord:
+        timers = facilities_of(self.run.cluster).timers()
+        begin = Begin(timers, timers.bound_ms, knows_faults=self._creates_cluster)
+        if self.run.folder is None:
+            return ProbeRecord(begin, self.run.attach(PROBES).append)
+        file = stack.enter_context(self.run.folder.probes.open("ab", buffering=0))
+        return ProbeRecord(begin, file.write, None if self.spec.simulated else file.fileno())
+
+    async def _open_probes(self, stack: contextlib.AsyncExitStack) -> Probes:
+        if simulated := facilities_of(self.run.cluster).probes:
+            return simulated()
+        from quorumquake.harness.workers.own_client import own_probes  # noqa: PLC0415 (a check loads no client)
+
+        end = self._prefix and self._prefix[:-1] + b"0"  # "0" follows "/"
+        return await stack.enter_async_context(own_probes(self.run, keys=(self._prefix, end)))
+
+    @contextlib.contextmanager
+    def _noting_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except (EnvironmentFailure, OSError) as error:
+            self._failure = self._failure or f"the probes failed: {describe(error)[0]}"
+
+    def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask | None:
+        if self._probes is None:
+            return None
+        self._prober = Prober(self._probes, self._record, clock, self._conditions, self._prefix)
+        return self._watch(self._prober) if _watches(self.spec) else None
+
+    async def _watch(self, prober: Prober) -> None:
+        watch = Watch(prober, self._keys, prefix_of(self.run.workload), self.settings.lone_key, self._is_under_fault)
+        async with self._watching:
+            with self._noting_failure():
+                while not self._is_settling:
+                    await prober.sweep(watch.probe)
+
+    def _is_under_fault(self) -> bool:
+        """Return whether a fault is in force. The nemesis lists one before its injection is complete."""
+        return bool(self.run.nemesis and self.run.nemesis.in_force()) and not self._faults.is_starting
+
+    def _conditions(self) -> Conditions:
+        nemesis = self.run.nemesis
+        return self._faults.conditions(nemesis.in_force(), nemesis.maybe_in_force()) if nemesis else Conditions()
+
+    def limit_safe_point(self, ts: int) -> int:
+        self._safe_point = max(self._safe_point, ts)
+        return ts
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
-        if phase != "final":
-            return generator
-        return phases(generator, on_nemesis(at_times([(0, Op(-1, 0, NEMESIS, INFO, SETTLE, {}))])))
+        if phase == "all":  # unlike ``observe``, this does not wait until the entries of all processes are in order
+            return observed(generator, lambda op: (self._faults if op.process == NEMESIS else self._keys).observe(op))
+        if phase == "final" and self._creates_cluster:
+            return phases(generator, on_nemesis(at_times([(0, Op(-1, 0, NEMESIS, INFO, SETTLE, {}))])))
+        return generator
 
-    async def _carry_out(self, op: Op) -> Op:
-        return op.replace(value=msgspec.to_builtins(await self._settle()))
+    def nemesis_ops(self) -> NemesisOps:
+        return {SETTLE: self._settle} if self._creates_cluster else {}
 
-    async def _settle(self) -> SettleResult:
-        """Wait for the regions and the locks, with a new client of client-go that no fault has touched."""
-        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check loads no client)
-        from quorumquake.cluster.tikv.pd_api import PdApi  # noqa: PLC0415
-        from quorumquake.harness.features.settling.regions import RegionProbe  # noqa: PLC0415
-        from quorumquake.harness.workers.own_client import own_clients  # noqa: PLC0415
+    async def _settle(self, op: Op) -> Op:
+        self._is_settling = True
+        async with self._watching, contextlib.AsyncExitStack() as stack:
+            with self._noting_failure():
+                if self._prober is not None:
+                    locks = await self._open_locks(stack)
+                    result = await settle(self._prober, locks, self._keys.keys(), self._safe_point)
+                    return op.replace(value=msgspec.to_builtins(result))
+        return op.replace(error=self._failure)
 
-        cluster = self.run.cluster
-        access = Access.of(self.spec)
-        async with own_clients(self.run) as stores, contextlib.AsyncExitStack() as stack:
-            api = PdApi(cluster.pd_addresses, HTTP_S, access)
-            stack.push_async_callback(api.close)
-            http = await stack.enter_async_context(access.http_client(HTTP_S))
-            store = stores.open()
-            # The probes write between the keys of the workload, so the change feed has them too.
-            writer = wrapped_store(self.run.features.having(Feature.wrap_store), store)
-            regions = RegionProbe(api, writer, http, facilities_of(cluster).name_at)
-            locks = LockProbe(store.sweep_locks)
+    async def _open_locks(self, stack: contextlib.AsyncExitStack) -> LockProbe:
+        """Return the sweeper of all locks, with a new client of client-go that no fault has touched."""
+        if self.spec.simulated or self.spec.uses_raw:
+            return LockProbe(_no_locks)
+        from quorumquake.harness.workers.own_client import own_clients  # noqa: PLC0415 (a check loads no client)
 
-            async def look() -> list[str]:
-                obstacles = await regions.look()
-                return obstacles if access.raw else obstacles + await locks.look()
+        stores = await stack.enter_async_context(own_clients(self.run))
+        return LockProbe(stores.open().sweep_locks)
 
-            unsettled = await wait_until_settled(look)
-        return SettleResult(
-            regions=len(regions.settled),
-            replicas=sum(regions.settled.values()),
-            resolved=len(locks.resolved),
-            alive=locks.alive,
-            survivors=locks.survivors(),
-            unsettled=unsettled,
-        )
+    # The check and the report.
 
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        if not case.is_whole or SETTLE not in case.history.f_names:
+        if not case.is_whole:
             return checkers
-        return [*checkers, Invariant(settling.NAME, settling.find_stuck_locks, settling.describe_settling)]
+        own: list[Checker] = []
+        # The runs of earlier versions have no probes.
+        if _watches(self.spec) or (case.folder and (case.folder.probes.exists() or settling.had_probes(case.history))):
+            own.append(ProgressChecker(partial(_lines_of, case)))
+        if SETTLE in case.history.f_names:
+            own.append(Invariant(settling.NAME, settling.find_stuck_locks, settling.describe_settling))
+        return [*checkers, *own]
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        from quorumquake.reports.availability import availability_sections  # noqa: PLC0415 (a check does not need it)
+
+        return availability_sections(results)
+
+
+async def _no_locks() -> list[SweptLock]:
+    return []
+
+
+def _lines_of(case: CheckCase) -> Iterator[bytes]:
+    if case.folder is not None:
+        with open_regular(case.folder.probes) as file:
+            yield from file
+    elif PROBES in case.history.attachments:
+        yield from case.history.attachments[PROBES]
+    else:
+        raise FileNotFoundError(errno.ENOENT, "the history was given without its run folder", PROBES)

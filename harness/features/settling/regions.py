@@ -1,130 +1,147 @@
-"""Writes to each region, and verifies that all its members apply the write and that none is still merging."""
+"""Verifies after the faults that each region serves, under each of its voters, and that all its replicas catch up."""
 
 from __future__ import annotations
 
 import asyncio
-import itertools
-from collections.abc import Callable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 from typing import Final
 
-import httpx
+from msgspec.structs import replace
 
-from quorumquake.cluster.api import Store
-from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.api.raw import is_raw
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo
-from quorumquake.cluster.tikv.replica_status import ReplicaStatus, read_replica_status
+from quorumquake.checkers.progress.explain import symptom_of
+from quorumquake.cluster.api.probes import Answer, Route
+from quorumquake.harness.core.probes import Attempt, ReplicaState, Subject
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.features.settling.prober import Prober, key_name
+from quorumquake.harness.features.settling.routing import Reply
+from quorumquake.harness.system.aio import all_of
 
-REGIONS_AT_A_TIME: Final = 16
+TRANSFER_NS: Final = 3 * SECOND  # a transfer that takes longer counts as refused
+_POLL_S: Final = 0.2
 
-_Range = tuple[int, int]  # a region's id and version; after a split or a merge, the region is verified again
+
+@dataclass
+class _Visit:
+    """What a region has shown since its last transfer. ``target`` is the index that all its replicas must apply."""
+
+    passed: set[Subject] = field(default_factory=set)
+    target: int = 0
+    is_complete: bool = False
 
 
 class RegionProbe:
     """Follows each region until it has settled once, so PD's own balancing cannot prolong the wait for ever.
 
-    Args:
-        api: PD, with the keyspace of the run.
-        store: the client that writes.
-        http: the client for the stores' status ports.
-        name_at: returns the name of the node at ``HOST:PORT``.
+    After a split or a merge, a region is verified again. ``keys`` are those of the workload.
 
     Attributes:
-        settled: for each current region that has settled, how many replicas have applied the write.
+        led: the regions and stores of the replicas that have served as leaders.
+        waits_only_for_locks: whether the last look met no other obstacle.
     """
 
-    def __init__(self, api: PdApi, store: Store, http: httpx.AsyncClient, name_at: Callable[[str], str]) -> None:
-        self._api = api
-        self._store = store
-        self._http = http
-        self._name_at = name_at
-        self._numbers = itertools.count()
-        self._turns = asyncio.Semaphore(REGIONS_AT_A_TIME)
-        self._has_withdrawn = False
-        self._written: set[_Range] = set()
-        self._targets: dict[_Range, int] = {}  # the index of the Raft log that all members must apply
-        self.settled: dict[_Range, int] = {}
+    def __init__(self, prober: Prober, keys: Sequence[bytes]) -> None:
+        self._prober = prober
+        self._keys = keys
+        self._visits: defaultdict[tuple[int, int], _Visit] = defaultdict(_Visit)
+        self._asked_to_lead: set[tuple[int, str]] = set()
+        self.led: set[tuple[int, str]] = set()
+        self.waits_only_for_locks = False
+
+    def settled(self) -> list[int]:
+        """Return for each current region that has settled how many of its replicas are known to have caught up."""
+        visits = [self._visits[route.id, route.epoch[0]] for route in self._prober.routes]
+        return [sum(kind == "replica" for kind, _, _ in each.passed) for each in visits if each.is_complete]
 
     async def look(self) -> list[str]:
         """Probe the regions that have not settled yet, and return half a sentence for each obstacle."""
-        try:
-            if not self._has_withdrawn:  # PD would go on with the orders of the last faults
-                await self._api.withdraw(*await self._api.moving_regions())
-                self._has_withdrawn = True
-            regions = await self._api.regions()
-            stores = await self._api.stores()
-        except PdError as error:
-            return [f"PD does not answer ({error})"]
-        current = {(region.id, region.epoch[0]): region for region in regions}
-        self.settled = {each: replicas for each, replicas in self.settled.items() if each in current}
-        probes = (self._probe(each, region, stores) for each, region in current.items() if each not in self.settled)
-        obstacles = [obstacle for found in await asyncio.gather(*probes) for obstacle in found]
-        if not regions or [b"", *(each.end for each in regions)] != [*(each.start for each in regions), b""]:
+        attempts = await self._prober.sweep(self._probe)
+        failed = [each for each in attempts if not _has_passed(each)]
+        self.waits_only_for_locks = all(each.lock for each in failed)
+        obstacles = [f"{symptom_of(each)} ({each.error})" for each in failed]
+        routes = self._prober.routes
+        if not routes or [b"", *(each.end for each in routes)] != [*(each.start for each in routes), b""]:
             obstacles.append("PD's regions do not cover all keys")
         return obstacles
 
-    async def _probe(self, which: _Range, region: PdRegion, stores: Sequence[StoreInfo]) -> list[str]:
-        """Write to a region unless that is done, and ask its replicas. Return the obstacles, or note it as settled."""
-        # Each attempt has a new key, because a failed one can leave a lock.
-        key = self._api.key_in(region, b"\0settle-%d" % next(self._numbers))
-        if key is None:  # the region belongs to another keyspace
+    async def move_leaders(self) -> bool:
+        """Ask the next voter of each region to lead, and return whether there was one.
+
+        Later looks follow the actual leader, so a transfer that is refused or undone is no obstacle.
+        """
+        prober = self._prober
+        had_turn = self.led | self._asked_to_lead
+        heirs: dict[int, str] = {}
+        for route in prober.routes:
+            for store in route.voters[0]:
+                if (route.id, store) not in had_turn:
+                    self._asked_to_lead.add((route.id, store))
+                    if store == route.leader or await prober.probes.transfer_leader(route, store):
+                        heirs[route.id] = store
+                        self._visits.pop((route.id, route.epoch[0]), None)
+                        break
+        deadline = prober.clock.now() + TRANSFER_NS
+        while any(heirs.get(each.id, each.leader) != each.leader for each in prober.routes):
+            if prober.clock.now() >= deadline:
+                await prober.probes.cancel_orders()
+                break
+            await asyncio.sleep(_POLL_S)
+            await prober.load_routes()
+        return bool(heirs)
+
+    async def _probe(self, route: Route) -> list[Attempt]:
+        prober = self._prober
+        visit = self._visits[route.id, route.epoch[0]]
+        if visit.is_complete or (write := await prober.write(route)) is None:
             return []
-        async with self._turns:
-            failure = "" if which in self._written else await self._write(which, key)
-            answers = await self._ask_stores(region.id, stores)
-        names = {store.id: self._name_at(store.address) for store in stores}
-        replicas = {store: each for store, each in answers.items() if isinstance(each, ReplicaStatus)}
-        leader = max((each for each in replicas.values() if each.leads), key=lambda each: each.term, default=None)
-        for store, each in replicas.items():
-            is_member = leader.members.get(store) == each.peer if leader else store in region.stores
-            if each.merges_into and is_member:
-                return [f"the merge of region {region.id} into {each.merges_into} has not ended on {names[store]}"]
-        if failure:
-            return [f"region {region.id} takes no write ({failure})"]
-        if not answers:  # no store has a status port
-            self.settled[which] = 0
-            return []
-        if leader is None or leader.version != region.epoch[0]:
-            return [f"no store reports that it leads region {region.id} as PD knows it"]
-        target = self._targets.setdefault(which, max(each.committed for each in replicas.values()))
-        behind = _members_behind(leader, answers, target)
-        if not behind:
-            self.settled[which] = len(leader.members)
-        return [
-            f"region {region.id} has not caught up on {names.get(store, f'store {store}')} ({why})"
-            for store, why in behind.items()
+        if write.error and not write.is_late:
+            return [write]
+        leader = write.node
+        keys = [
+            key for key in self._keys if route.contains(key) and ("key", route.id, key_name(key)) not in visit.passed
         ]
+        probes = [prober.lock(route, leader, key) for key in keys]
+        if ("resolved-ts", route.id, "") not in visit.passed:
+            probes.append(prober.resolved_ts(route, leader, resolves=True))
+        attempts = [write, *filter(None, await all_of(probes)), *await self._probe_replicas(route, leader, visit)]
+        visit.passed.update(each.subject for each in attempts if _has_passed(each))
+        visit.is_complete = all(map(_has_passed, attempts))
+        if visit.is_complete:
+            self.led.add((route.id, leader))
+        return attempts
 
-    async def _write(self, which: _Range, key: bytes) -> str:
-        """Delete an unused key, which passes Raft and changes no data. Return the error; empty after a success."""
-        try:
-            if is_raw(self._store):
-                await self._store.raw("delete", [(key, None)])
-            else:
-                txn = await self._store.begin("optimistic")
-                await txn.delete(key)
-                await txn.commit()
-        except StoreError as error:
-            return str(error) or error.word
-        self._written.add(which)
-        return ""
-
-    async def _ask_stores(self, region: int, stores: Sequence[StoreInfo]) -> dict[int, ReplicaStatus | str]:
-        """Ask every store with a status port for its replica, since PD's list of the members may be out of date."""
-        urls = {store.id: self._api.access.url(store.status_address) for store in stores if store.status_address}
-        answers = await asyncio.gather(*(read_replica_status(self._http, url, region) for url in urls.values()))
-        return dict(zip(urls, answers, strict=True))
+    async def _probe_replicas(self, route: Route, leader: str, visit: _Visit) -> list[Attempt]:
+        """Return whether each replica has applied the first write of this visit; nothing if the stores do not say."""
+        if all(("replica", route.id, store) in visit.passed for store in route.peers):
+            return []
+        states = await self._prober.replicas(route)
+        of_leader = states[leader]
+        if isinstance(of_leader, Answer) and of_leader.outcome == "unsupported":
+            return []
+        if isinstance(of_leader, Answer) or of_leader.epoch != route.epoch:
+            return [Attempt("replica", route.id, leader, leader, "it does not report the region as PD knows it")]
+        visit.target = visit.target or of_leader.committed
+        attempts = []
+        for store, state in states.items():
+            reply = Reply(leader, _catch_up(state, route.peers[store], visit.target), (leader,))
+            attempt = self._prober.attempt(("replica", route.id, store), route, reply)
+            attempts.append(replace(attempt, mark=state.applied if isinstance(state, ReplicaState) else 0))
+        return attempts
 
 
-def _members_behind(leader: ReplicaStatus, answers: Mapping[int, ReplicaStatus | str], target: int) -> dict[int, str]:
-    """Return the stores whose member of the leader's region has not applied the index ``target``, with the reason."""
-    behind = {}
-    for store, peer in leader.members.items():
-        answer = answers.get(store, "PD knows no status port of the store")
-        if isinstance(answer, str):
-            behind[store] = answer
-        elif answer.peer != peer:
-            behind[store] = f"the store has the replica {answer.peer} instead of {peer}"
-        elif answer.applied < target:
-            behind[store] = f"it has applied index {answer.applied} of {target}"
-    return behind
+def _has_passed(attempt: Attempt) -> bool:
+    """The wait does not go on for a lock to expire: after a clock fault, PD's time can stand still for minutes."""
+    return not attempt.error or attempt.lock == "alive" or (attempt.is_late and attempt.kind != "timestamps")
+
+
+def _catch_up(state: ReplicaState | Answer, peer: int, target: int) -> Answer:
+    if isinstance(state, Answer):  # a status port that does not answer says nothing about the replica
+        return state if state.outcome == "not-leader" else Answer("unsupported", state.error)
+    if state.peer != peer:
+        return Answer("refused", f"the store has the replica {state.peer} instead of {peer}")
+    if state.applied < target:
+        return Answer("refused", f"it has applied index {state.applied} of {target}")
+    if state.merges_into:
+        return Answer("refused", f"its merge into region {state.merges_into} has not ended")
+    return Answer("served")

@@ -22,7 +22,7 @@ FOUND_BUGS = (SCENARIOS / "README.md").read_text()
 AT_ONCE = """skip-write-conflict drop-secondary conflict-with-itself committed-twice locked-after-commit read-skips-lock
     commit-reported-failed async-lock-skipped old-read-index lease-after-merge read-after-split read-from-destroyed"""
 TOO_SHORT_FOR_FEED = "the change feed did not advance before the main phase ended"
-SLOW = {"async-locks-stay"}  # even its shortest run
+SLOW = {"async-locks-stay", *(name for name, bug in BUGS.items() if bug.expects[0].startswith("stalled-"))}
 LEASE_S = 24 if properties.SEEDS == 1 else 60  # of a run with stale-lease
 SHORTER = {
     **{bug: {"time_limit": 4} for bug in AT_ONCE.split()},

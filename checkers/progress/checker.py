@@ -1,0 +1,137 @@
+"""The checker ``progress``, which reads ``probes.jsonl``."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, cast
+
+import msgspec
+
+from quorumquake.checkers.client_library import VERDICTS
+from quorumquake.checkers.evidence import FoundAnomalies
+from quorumquake.checkers.invariants import MEASURED
+from quorumquake.checkers.progress.availability import Availability
+from quorumquake.checkers.progress.explain import explain, summary_of
+from quorumquake.checkers.progress.stalls import StallFinder
+from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
+from quorumquake.harness.core.probes import Begin, Comparison, End, Entry, ReplicaRecords, Sweep
+from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import PROBES
+
+NAME: Final = "progress"
+DIVERGED: Final = "diverged-records"
+_OF_LIBRARY: Final = "stalled-library"
+_MOST_VOTERS: Final = 12  # the search for a majority is exponential in them
+_FOREIGN: Final = "the run did not create this cluster, so it knows neither its timers nor all its faults"
+
+
+class ProgressChecker:
+    """Reports stalls, and replicas whose records differ. ``read`` returns the record's lines, or raises OSError."""
+
+    name = NAME
+
+    def __init__(self, read: Callable[[], Iterable[bytes]]) -> None:
+        self._read = read
+
+    def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
+        """Judge the record up to its end, or up to a damaged line."""
+        entries = self._entries()
+        begin = next(entries)
+        if not isinstance(begin, Begin):
+            reason = begin.failure if isinstance(begin, End) else ""
+            return Verdict(NAME, "unknown", note=reason or f"{PROBES} lacks its first line")
+        finder = StallFinder(begin.bound_ms * MILLISECOND)
+        availability = Availability()
+        found = FoundAnomalies()
+        while not isinstance(entry := next(entries), End):
+            if isinstance(entry, Sweep):
+                finder.add(entry)
+                availability.add(entry)
+            elif isinstance(entry, Comparison) and (text := _difference_in(entry)):
+                _add(found, DIVERGED, text, entry.time, entry.time)
+
+        doubts = [entry.failure] if entry.failure else []
+        faults = faults_of(cast("History", history))
+        of_library = VERDICTS[context.client_anomalies]
+        for stall in finder.found():
+            if stall.last.kind == "library" and of_library is True:
+                continue
+            if stall.proof is None or not begin.knows_faults:
+                doubts.append(f"{summary_of(stall)}, but {stall.doubt if begin.knows_faults else _FOREIGN}")
+            else:
+                _add(
+                    found, f"stalled-{stall.last.kind}", explain(stall, begin.bound_ms, faults), stall.start, stall.end
+                )
+
+        details = availability.details() | {"bound_ms": begin.bound_ms, "bound": begin.timers.describe()}
+        if not any(row["region"] and row["served"] for row in details["availability"]):
+            doubts.append("no region served a probe")
+        details[MEASURED] = (
+            f"{count(details['regions'], 'region')} probed; the longest outage was "
+            f"{details['longest_outage_ns'] / SECOND:.0f} s, the bound for stalls {begin.bound_ms / 1000:g} s"
+        )
+        verdict = found.verdict(NAME, doubts[0] if doubts else "", details=details)
+        if set(found.counts) == {_OF_LIBRARY}:
+            verdict.valid = of_library
+            verdict.note = verdict.note or "the client library stalled, and not TiKV"
+        return verdict
+
+    def _entries(self) -> Iterator[Entry]:
+        """Yield the entries. If they end early, yield an ``End`` that says why."""
+        decoder = msgspec.json.Decoder(Entry)
+        number = time = 0
+        try:
+            for line in self._read():
+                number += 1
+                if text := line.removeprefix(b"\xef\xbb\xbf").strip():
+                    entry = decoder.decode(text)
+                    if isinstance(entry, Sweep):
+                        _require_plausible(entry, time)
+                        time = entry.end
+                    yield entry
+        except OSError as error:
+            yield End(f"{PROBES} cannot be read: {error.strerror}")
+        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+            yield End(f"line {number} of {PROBES} is damaged: {printable(str(error))}")
+        else:
+            yield End(f"{PROBES} ends before the probes did")
+
+
+def comparable(comparison: Comparison) -> Iterator[tuple[str, str]]:
+    """Yield the pairs of stores whose replicas had the same applied index, before and after their scans."""
+    applied = {store: each.applied for store, each in comparison.replicas.items() if isinstance(each, ReplicaRecords)}
+    return ((a, b) for a, b in itertools.combinations(sorted(applied), 2) if len({*applied[a], *applied[b]}) == 1)
+
+
+def _difference_in(comparison: Comparison) -> str:
+    for a, b in comparable(comparison):
+        first, second = (cast("ReplicaRecords", comparison.replicas[store]) for store in (a, b))
+        for key in sorted(first.keys | second.keys):
+            if first.keys.get(key) != second.keys.get(key):
+                of_a, of_b = (printable(each.keys.get(key, "nothing"), 200) for each in (first, second))
+                return (
+                    f"the replicas of region {comparison.region} on {a} and {b} have both applied index "
+                    f"{first.applied[0]}, but differ in key {printable(key)} above the safe point "
+                    f"{comparison.safe_point}: {a} has {of_a}; {b} has {of_b}."
+                )
+    return ""
+
+
+def _require_plausible(sweep: Sweep, last_end: int) -> None:
+    if not last_end <= sweep.start <= sweep.end:  # a repeated line must not count twice
+        raise ValueError("its time goes back")
+    if any(len({node for each in attempt.voters for node in each}) > _MOST_VOTERS for attempt in sweep.attempts):
+        raise ValueError(f"a region has more than {_MOST_VOTERS} voters")
+
+
+def _add(found: FoundAnomalies, name: str, text: str, start: int, end: int) -> None:
+    """Add an anomaly that has times instead of operations."""
+    before = len(found.anomalies)
+    found.add(name, lambda: ([], text))
+    if len(found.anomalies) > before:
+        found.anomalies[-1] = msgspec.structs.replace(found.anomalies[-1], start_ns=start, end_ns=end)

@@ -1,0 +1,101 @@
+"""Decides whether the cluster had to serve a probe that failed.
+
+Our own faults *excuse* a failure, so nothing is judged. A slow machine only raises a *doubt*, so nothing is proved.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from quorumquake.harness.core.probes import Attempt, Conditions, ReplicaState, Sweep
+from quorumquake.harness.core.text import listed
+
+PROMPT_MS: Final = 1_000  # for a server's answer to another call, and for the harness's own waits
+
+# A write that waits in another region holds the resolved timestamps of its whole store back, and it blocks clients.
+_NEED_ALL_REGIONS: Final = ("resolved-ts", "library")
+_NEED_HEALTHY_LEADER: Final = (*_NEED_ALL_REGIONS, "replica")
+
+
+class Circumstances:
+    """Judges the failed attempts of one sweep."""
+
+    def __init__(self, sweep: Sweep) -> None:
+        self._sweep = sweep
+        self._faults = sweep.conditions
+        self._prompt = {node for node, ms in sweep.answers_ms.items() if ms <= PROMPT_MS}
+        self._failing = {each.kind for each in sweep.attempts if each.error}
+        self._pd = next((each.node for each in sweep.attempts if each.kind == "timestamps" and not each.error), "")
+
+    def excuses(self, attempt: Attempt) -> bool:
+        """Return whether a fault or a lock suspends the promise, or the probe itself was at fault."""
+        if self._faults.excuses or attempt.lock in ("untried", "alive") or not attempt.voters:
+            return True
+        if self._waits_for_others(attempt) and self._faults != Conditions():
+            return True
+        return not any(self._majorities(attempt))
+
+    def doubt(self, attempt: Attempt) -> str:
+        """Return why the time of an attempt without an excuse does not count towards the bound; empty if it does."""
+        if self._sweep.lag_ms > PROMPT_MS:
+            return "the harness itself waited for a processor or its disk"
+        if self._waits_for_others(attempt):
+            return "other probes failed at the same time"
+        if attempt.lock == "undecided":
+            return "a lock could not be resolved"
+        also = {attempt.name} if attempt.kind == "replica" else set()
+        slow = min((sorted({*each, *also} - self._prompt) for each in self._majorities(attempt)), key=len)
+        return f"{listed(slow)} did not answer other calls promptly" if slow else ""
+
+    def doubt_of_replicas(self, attempt: Attempt) -> str:
+        """Return why the replicas do not confirm that the probes knew the region and its majority; empty if they do."""
+        states = _states_of(attempt)
+        if not any(len(states.keys() & each) for each in self._majorities(attempt)):
+            return "no replica of the majority revealed its state"
+        if attempt.epoch is not None and max(each.epoch for each in states.values()) != attempt.epoch:
+            return "PD and the replicas disagree on the region's epoch"
+        return ""
+
+    def _waits_for_others(self, attempt: Attempt) -> bool:
+        if attempt.kind == "library" and "key" in self._failing:
+            return True
+        return (attempt.kind in _NEED_ALL_REGIONS or attempt.lock == "undecided") and "region" in self._failing
+
+    def _majorities(self, attempt: Attempt) -> Iterator[tuple[str, ...]]:
+        """Yield each healthy, connected majority that hears no leader outside itself."""
+        voters = sorted({node for each in attempt.voters for node in each})
+        states = _states_of(attempt).values()
+        leaders = {*attempt.leaders, *(each.leader for each in states)} - {""}
+        if any(each.merges_into for each in states):  # it waits for the target, which any of its stores may lead
+            leaders.update(voters)
+        healthy = [node for node in voters if self._is_healthy(node)]
+        if attempt.kind != "timestamps":
+            healthy = [node for node in healthy if self._is_healthy(self._pd) and self._are_linked(node, self._pd)]
+        for size in range(1, len(healthy) + 1):
+            for nodes in itertools.combinations(healthy, size):
+                if (
+                    all(2 * len({*nodes} & {*each}) > len(each) for each in attempt.voters)
+                    and all(self._are_linked(a, b) for a, b in itertools.combinations(nodes, 2))
+                    and all(leader in nodes or self._is_lost_to(nodes, leader) for leader in leaders)
+                    and (attempt.kind not in _NEED_HEALTHY_LEADER or attempt.node in nodes)
+                    and (attempt.kind != "replica" or self._can_follow(attempt.name, attempt.node))
+                ):
+                    yield nodes
+
+    def _is_healthy(self, node: str) -> bool:
+        return bool(node) and node not in self._faults.gone and node not in self._faults.weak
+
+    def _are_linked(self, a: str, b: str) -> bool:
+        return (a, b) not in self._faults.cuts and (b, a) not in self._faults.cuts
+
+    def _can_follow(self, node: str, leader: str) -> bool:
+        return self._is_healthy(node) and self._are_linked(node, leader)
+
+    def _is_lost_to(self, nodes: Collection[str], leader: str) -> bool:
+        return leader in self._faults.gone or not any(self._are_linked(leader, node) for node in nodes)
+
+
+def _states_of(attempt: Attempt) -> dict[str, ReplicaState]:
+    return {node: each for node, each in (attempt.replicas or {}).items() if isinstance(each, ReplicaState)}

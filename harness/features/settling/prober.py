@@ -1,0 +1,235 @@
+"""Carries out sweeps of probes, and records them with the evidence that the machine was not slow meanwhile."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import zlib
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorumquake.checkers.progress.stalls import StallFinder
+from quorumquake.cluster.api.probes import Answer, Probes, Route
+from quorumquake.harness.core.probes import Attempt, Conditions, ReplicaState, Subject, Sweep
+from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
+from quorumquake.harness.features.settling.record import ProbeRecord
+from quorumquake.harness.features.settling.routing import DEADLINE_S, Deadlines, Reply, Request, Router
+from quorumquake.harness.system.aio import all_of
+
+SWEEP_NS: Final = SECOND  # at least
+_BEAT_NS: Final = 250 * MILLISECOND  # how often the harness measures its own lag
+_TIMESTAMPS: Final[Subject] = ("timestamps", 0, "")
+
+ProbeRegion = Callable[[Route], Awaitable[list[Attempt]]]
+
+
+class Prober:
+    """Probes PD and the regions. One sweep runs at a time, and the methods for single probes are for use within it.
+
+    Args:
+        conditions: returns what the faults have done since its last call.
+        prefix: the probes write only keys with this prefix.
+
+    Attributes:
+        stalls: what the record proves so far.
+        routes: the regions, as PD last reported them.
+    """
+
+    def __init__(
+        self, probes: Probes, record: ProbeRecord, clock: Clock, conditions: Callable[[], Conditions], prefix: bytes
+    ) -> None:
+        self.probes = probes
+        self.record = record
+        self.clock = clock
+        self.bound_ns = record.begin.bound_ms * MILLISECOND
+        self.stalls = StallFinder(self.bound_ns)
+        self.routes: list[Route] = []
+        self._conditions = conditions
+        self._prefix = prefix
+        self._limit_s = self.bound_ns / SECOND
+        self._deadlines = Deadlines()
+        self._router = Router()
+        self._numbers = itertools.count()
+        self._pd = ""  # the member that gave the last timestamp
+        self._ts = 0
+        self._lag_ns = 0
+        self._resolved: dict[int, tuple[str, int]] = {}  # each region's last resolved timestamp, with its store
+
+    async def close(self) -> None:
+        """Cancel the requests that still wait."""
+        await self._deadlines.close()
+
+    # A sweep.
+
+    async def sweep(self, probe_region: ProbeRegion) -> list[Attempt]:
+        """Ask PD for a timestamp, and if it gives one, call ``probe_region`` for each region. Return the attempts."""
+        start = self.clock.now()
+        self._lag_ns = 0
+        members = await self.probes.members()
+        nodes = sorted({*members, *(store for route in self.routes for store in route.peers)})
+        pings = asyncio.create_task(all_of(map(self._ping, nodes)))
+        beats = asyncio.create_task(self._measure_lag())
+        try:
+            attempts = [await self._probe_pd(members)]
+            if not attempts[0].error:
+                await self.load_routes()
+                attempts += itertools.chain(*await all_of(self._probe(each, probe_region) for each in self.routes))
+            answers_ms = {node: ms for node, ms in zip(nodes, await pings, strict=True) if ms is not None}
+            before_sync = self.clock.now()
+            await self.record.sync()
+            sync_ns = self.clock.now() - before_sync
+            await self.clock.sleep_until(start + SWEEP_NS)
+        finally:
+            pings.cancel()
+            beats.cancel()
+            await asyncio.gather(pings, beats, return_exceptions=True)
+        self._router.silent = {*nodes} - answers_ms.keys()
+        lag_ms = max(self._lag_ns, sync_ns) // MILLISECOND
+        sweep = Sweep(start, self.clock.now(), lag_ms, answers_ms, self._conditions(), attempts)
+        self.record.add(sweep)
+        self.stalls.add(sweep)
+        return attempts
+
+    async def load_routes(self) -> None:
+        """Ask PD for the regions. If it does not answer, the last ones stay."""
+        routes = await self.probes.routes(self._pd)
+        if not isinstance(routes, str):
+            self.routes = [route for route in routes if route.peers]
+
+    async def _ping(self, node: str) -> int | None:
+        start = self.clock.now()
+        return (self.clock.now() - start) // MILLISECOND if await self.probes.ping(node, DEADLINE_S) else None
+
+    async def _measure_lag(self) -> None:
+        while True:
+            due = self.clock.now() + _BEAT_NS
+            try:
+                await self.clock.sleep_until(due)
+            finally:
+                self._lag_ns = max(self._lag_ns, self.clock.now() - due)
+
+    async def _probe_pd(self, members: Sequence[str]) -> Attempt:
+        """Ask the last leader, and then all other members."""
+        errors: dict[str, str] = {}
+        for group in ([each for each in members if each == self._pd], [each for each in members if each != self._pd]):
+            asked = (self._deadlines.ask(_TIMESTAMPS, self.probes.timestamp(each, self._limit_s)) for each in group)
+            for member, answer in zip(group, await all_of(asked), strict=True):
+                if answer.outcome == "served":
+                    self._pd = member
+                    self._ts = answer.ts
+                    return Attempt("timestamps", node=member)
+                errors[member] = answer.error or answer.outcome
+        states = dict(zip(members, await all_of(map(self.probes.member_state, members)), strict=True))
+        node = min(errors, key=lambda each: not _leads(states[each]))
+        return Attempt(
+            "timestamps",
+            node=node,
+            error=errors[node],
+            is_late=self._deadlines.was_served_late(_TIMESTAMPS),
+            leaders=(self._pd,) if self._pd else tuple(members),
+            voters=(tuple(members),),
+            replicas=states,
+        )
+
+    async def _probe(self, route: Route, probe_region: ProbeRegion) -> list[Attempt]:
+        """Probe a region, and add the states of its replicas to the failures whose bound has passed."""
+        attempts = await probe_region(route)
+        overdue = {each.subject for each in attempts if each.error and self.stalls.is_overdue(each.subject)}
+        if not overdue:
+            return attempts
+        states = await self.replicas(route)
+        replicas = {store: each.error if isinstance(each, Answer) else each for store, each in states.items()}
+        return [replace(each, replicas=replicas) if each.subject in overdue else each for each in attempts]
+
+    # Single probes.
+
+    async def replicas(self, route: Route) -> dict[str, ReplicaState | Answer]:
+        """Return what each replica of a region says of itself."""
+        states = await all_of(self.probes.replica(route, store) for store in route.peers)
+        return dict(zip(route.peers, states, strict=True))
+
+    async def write(self, route: Route) -> Attempt | None:
+        """Read and write a key of our own in a region; return None if it has room for none."""
+        # Each attempt has a new key, because a failed one can leave a lock.
+        key = max(route.start, self._prefix) + b"\0probe-%d" % next(self._numbers)
+        if not route.contains(key) or not key.startswith(self._prefix):
+            return None
+        subject: Subject = ("region", route.id, "")
+        stall = self.stalls.current.get(subject)
+        ts = (await self.probes.timestamp(self._pd, DEADLINE_S)).ts or self._ts  # TiKV warns if a start_ts returns
+
+        def ask(store: str) -> Request:
+            return self._deadlines.ask(subject, self.probes.write(route, store, key, ts, self._limit_s))
+
+        reply = await self._router.send(route, ask, tries_all=stall is not None and stall.last.replicas is not None)
+        return self.attempt(subject, route, reply)
+
+    async def lock(self, route: Route, leader: str, key: bytes) -> Attempt | None:
+        """Read and lock a key of the workload, and resolve a lock that is in the way. Return None for raw keys."""
+        subject: Subject = ("key", route.id, key_name(key))
+        answer = await self._deadlines.ask(subject, self.probes.lock(route, leader, key, self._ts, self._limit_s))
+        if answer.outcome == "unsupported":
+            return None
+        attempt = self.attempt(subject, route, Reply(leader, answer, (leader,)))
+        if answer.lock is None:
+            return attempt
+        return replace(attempt, mark=answer.lock.start_ts, lock=await self.probes.resolve(answer.lock))
+
+    async def resolved_ts(self, route: Route, leader: str, *, resolves: bool) -> Attempt | None:
+        """Return whether a region's resolved timestamp has advanced since the last call; None if there is none."""
+        begin = self.record.begin
+        if not begin.timers.resolved_ms or not begin.knows_faults:
+            return None
+        answer = await self.probes.resolved_ts(route, leader)
+        if answer.outcome == "unsupported":
+            return None
+        subject: Subject = ("resolved-ts", route.id, "")
+        if answer.outcome != "served":
+            return Attempt(*subject, leader, f"it cannot be read: {answer.error}")
+        store, before = self._resolved.get(route.id, ("", 0))
+        self._resolved[route.id] = leader, answer.ts
+        if store == leader and answer.ts > before:
+            return Attempt(*subject, leader)
+        return await self._explain_standstill(route, leader, answer.ts, resolves=resolves)
+
+    async def _explain_standstill(self, route: Route, leader: str, ts: int, *, resolves: bool) -> Attempt:
+        """Return the failed attempt of a resolved timestamp, with the lock that holds it back."""
+        subject: Subject = ("resolved-ts", route.id, "")
+        # A scan counts as a read, so it must not be ahead of PD.
+        scan = await self.probes.oldest_lock(route, leader, max(ts, min(ts + 1, self._ts)) if ts else self._ts)
+        if scan.outcome not in ("served", "locked"):
+            return Attempt(*subject, leader, f"the locks cannot be scanned: {scan.error}")
+        why = f"behind the lock of transaction {scan.lock.start_ts}" if scan.lock else "and no lock is that old"
+        attempt = self.attempt(subject, route, Reply(leader, Answer("refused", f"it is {ts}, {why}"), (leader,)))
+        if scan.lock is None:
+            return replace(attempt, mark=ts)
+        state = await self.probes.resolve(scan.lock) if resolves else "untried"
+        return replace(attempt, mark=zlib.crc32(scan.lock.details), lock=state)  # each removed lock is progress
+
+    def attempt(self, subject: Subject, route: Route, reply: Reply) -> Attempt:
+        """Return the record of a probe. It has no voters if the request was at fault, and so promises nothing."""
+        is_late = self._deadlines.was_served_late(subject)
+        outcome = reply.answer.outcome
+        if outcome == "served":
+            return Attempt(*subject, reply.node)
+        return Attempt(
+            *subject,
+            node=reply.node,
+            error=reply.answer.error or outcome,
+            is_late=is_late,
+            mark=sum(route.epoch) if outcome == "stale-route" else 0,
+            leaders=reply.leaders,
+            voters=() if outcome == "unsupported" else route.voters,
+            epoch=route.epoch,
+        )
+
+
+def key_name(key: bytes) -> str:
+    """Return a key as the record has it."""
+    return repr(key)[2:-1]
+
+
+def _leads(state: ReplicaState | str) -> bool:
+    return isinstance(state, ReplicaState) and state.role == "leader"

@@ -1,0 +1,112 @@
+"""What the probes must know of the run: the faults in force, and the keys on which the workload fails."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+from quorumquake.checkers.progress.stalls import LIBRARY_FAILURES
+from quorumquake.harness.core.interfaces import Workload
+from quorumquake.harness.core.op import INVOKE, OK, REQUESTS, Op
+from quorumquake.harness.core.probes import Conditions
+from quorumquake.nemesis.active_faults import ActiveFault
+from quorumquake.nemesis.effects import Dead, Filled, Paused, Severed, Slowed, Stalled, Unreachable
+from quorumquake.workloads.parts.registry import traits_of
+
+MOST_KEYS: Final = 64  # of each sort: the workload's first ones, those that it wrote last, and those that fail
+_NO_ANSWER: Final = ("timeout", "unavailable", "undetermined", "lock-timeout")
+
+
+class FaultWatch:
+    """Follows the operations of the nemesis."""
+
+    def __init__(self) -> None:
+        self._under_way: set[tuple[str, str]] = set()
+        self._seen: set[str] = set()
+
+    def observe(self, op: Op) -> None:
+        """Take an invocation or a completion of the nemesis."""
+        if op.f not in REQUESTS:
+            self._under_way ^= {(op.f, repr(op.value.get("id")) if isinstance(op.value, dict) else "")}
+            self._seen.add(op.f)
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether the injection of a lasting fault is under way."""
+        return any(f.startswith("start-") for f, _ in self._under_way)
+
+    def conditions(self, in_force: Iterable[ActiveFault], maybe_in_force: Iterable[ActiveFault]) -> Conditions:
+        """Return the conditions since the last call. Each effect that this method does not know is an excuse."""
+        gone: set[str] = set()
+        weak: set[str] = set()
+        cuts: set[tuple[str, str]] = set()
+        excuses = {*self._seen, *(f for f, _ in self._under_way), *(fault.kind for fault in maybe_in_force)}
+        self._seen.clear()
+        for fault in in_force:
+            for effect in fault.effects:
+                match effect:
+                    case Dead() | Paused() | Stalled():
+                        gone.add(effect.node)
+                    case Slowed() | Filled():
+                        weak.add(effect.node)
+                    case Unreachable():
+                        weak.update(effect.nodes)
+                    case Severed():
+                        cuts.update(effect.cut.links)
+                    case _:
+                        excuses.add(fault.kind)
+        return Conditions(tuple(sorted(gone)), tuple(sorted(weak)), tuple(sorted(cuts)), tuple(sorted(excuses)))
+
+
+@dataclass
+class FailingKey:
+    """The writes of a key since its last answered one: when the first failed, and when the last ones began."""
+
+    since: int
+    error: str = ""
+    invoked: deque[int] = field(default_factory=lambda: deque(maxlen=LIBRARY_FAILURES))
+
+
+class KeyWatch:
+    """Follows the keys that the clients write, as far as their operations name them.
+
+    Attributes:
+        last_op: when a client last began or ended an operation.
+    """
+
+    def __init__(self, workload: Workload) -> None:
+        self._workload = workload
+        self._traits = traits_of(workload)
+        self._invoked: dict[int | str, int] = {}
+        self._written: dict[bytes, None] = {}
+        self._failing: dict[bytes, FailingKey] = {}
+        self.last_op = 0
+
+    def observe(self, op: Op) -> None:
+        """Take an invocation or a completion of a client."""
+        self.last_op = op.time
+        if op.type == INVOKE:
+            self._invoked[op.process] = op.time
+            return
+        invoked = self._invoked.pop(op.process, op.time)
+        names = self._traits.keys_used_by(op)[0] if op.is_regular else []
+        for key in filter(None, (self._traits.stored_key(name, op.epoch) for name in names)):
+            self._written[key] = self._written.pop(key, None)
+            failing = self._failing.pop(key, None)
+            if op.type != OK and op.error_word in _NO_ANSWER:
+                failing = self._failing[key] = failing or FailingKey(op.time)
+                failing.error = op.error_word
+                failing.invoked.append(invoked)
+            for recent in (self._written, self._failing):
+                if len(recent) > MOST_KEYS:
+                    del recent[next(iter(recent))]
+
+    def failing_for(self, bound_ns: int) -> dict[bytes, FailingKey]:
+        """Return the keys whose writes have failed for at least this long."""
+        return {key: each for key, each in self._failing.items() if each.invoked[-1] - each.since >= bound_ns}
+
+    def keys(self) -> list[bytes]:
+        """Return the keys to lock after the final reads."""
+        return sorted({*self._workload.keys()[:MOST_KEYS], *self._written, *self._failing})

@@ -1,0 +1,173 @@
+"""The probes: their routing, and whole runs on the simulated cluster."""
+
+import asyncio
+
+import msgspec
+import pytest
+
+from quorumquake.cluster.api.errors import UnavailableBeforeCommit
+from quorumquake.cluster.api.probes import Answer, Route
+from quorumquake.cluster.sim.client import SimStore
+from quorumquake.cluster.sim.probes import SimProbes
+from quorumquake.harness.campaigns.shrink import simulate_and_judge
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.op import SETTLE
+from quorumquake.harness.core.probes import Entry, ReplicaState, Sweep
+from quorumquake.harness.core.virtual_time import VirtualLoop
+from quorumquake.harness.features.settling.feature import Settling
+from quorumquake.harness.features.settling.routing import Router
+from quorumquake.harness.history.run_folder import PROBES
+from quorumquake.harness.run.plan import make_spec
+
+ROUTE = Route(1, b"", b"", (1, 1), "kv2", {"kv1": 1, "kv2": 2, "kv3": 3}, (("kv1", "kv2", "kv3"),))
+
+
+def stores_asked(of_leader, *, pauses=(0,), silent=(), tries_all=False):
+    """Probe a region after each pause. PD takes kv2 for its leader, and kv3 would serve."""
+    answers = {"kv1": Answer("not-leader"), "kv2": of_leader, "kv3": Answer("served")}
+    router = Router()
+    router.silent = silent
+    asked = []
+
+    async def ask(store):
+        asked.append(store)
+        return answers[store]
+
+    async def main():
+        for pause in pauses:
+            await asyncio.sleep(pause)
+            await router.send(ROUTE, ask, tries_all=tries_all)
+
+    VirtualLoop().run_until_complete(main())
+    return " ".join(asked)
+
+
+@pytest.mark.parametrize("outcome", ["timeout", "refused"])
+def test_a_probe_wakes_no_follower_before_client_go_would(outcome):
+    assert stores_asked(Answer(outcome), pauses=(0, 49)) == "kv2 kv2"
+    assert stores_asked(Answer(outcome), pauses=(0, 51)) == "kv2 kv2 kv1 kv3"
+    assert stores_asked(Answer(outcome), tries_all=True) == "kv2 kv1 kv3"
+
+
+def test_a_probe_leaves_a_leader_that_is_gone_and_remembers_the_new_one():
+    assert stores_asked(Answer("not-leader", leader="kv3"), pauses=(0, 1)) == "kv2 kv3 kv3"
+    assert stores_asked(Answer("unreachable")) == "kv2 kv1 kv3"
+    assert stores_asked(Answer("timeout"), silent=("kv2",)) == "kv1 kv3"
+
+
+def probed(**options):
+    """Return the verdicts, the result of ``settle`` and the sweeps of a bank."""
+    usual = {"probes": True, "deep": True, "nemesis": "none", "rate": 3, "time_limit": "3s", "seed": 1}
+    results, history = simulate_and_judge(make_spec("bank", **usual | options))
+    entries = [msgspec.json.decode(line, type=Entry) for line in history.attachments[PROBES]]
+    settles = [op for op in history.nemesis_ops() if op.f == SETTLE]
+    verdicts = {each.checker: each for each in results.verdicts}
+    return verdicts, settles, [each for each in entries if isinstance(each, Sweep)]
+
+
+def test_each_voter_leads_and_locks_each_key_but_only_after_the_final_reads():
+    verdicts, (began, ended), sweeps = probed()
+    assert verdicts["progress"].valid is verdicts["settling"].valid is True
+    assert ended.value["led"] == ended.value["replicas"] == 3 * ended.value["compared"] == 3 * ended.value["regions"]
+    locked = [(sweep.start, each.name, each.node) for sweep in sweeps for each in sweep.attempts if each.kind == "key"]
+    assert min(locked)[0] >= began.time
+    assert len({each[1:] for each in locked}) >= 3 * 8
+
+
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_a_transfer_that_never_happens_is_no_stall(monkeypatch, is_accepted):
+    monkeypatch.setattr(SimProbes, "transfer_leader", lambda *_: asyncio.sleep(0, is_accepted))
+    verdicts, (_, ended), _ = probed()
+    assert verdicts["progress"].valid is verdicts["settling"].valid is True
+    assert ended.value["led"] == ended.value["regions"]
+
+
+@pytest.mark.parametrize(
+    ("change", "named", "valid"),
+    [
+        ({"applied": 5}, "index 5", False),
+        ({"peer": 77, "applied": 999}, "77", False),
+        ({"merges_into": 9, "applied": 999}, "region 9", False),
+        (Answer("not-leader", "no such replica"), "no such replica", False),
+        (Answer("unreachable", "no status page"), "no status page", True),
+    ],
+)
+def test_a_replica_that_does_not_follow_is_named(monkeypatch, change, named, valid):
+    right = SimProbes.replica
+
+    async def replica(probes, route, store):
+        state = await right(probes, route, store)
+        if (route.id, store) != (1, "kv3") or not isinstance(state, ReplicaState):
+            return state
+        return change if isinstance(change, Answer) else msgspec.structs.replace(state, **change)
+
+    monkeypatch.setattr(SimProbes, "replica", replica)
+    verdicts, _, _ = probed()
+    assert (verdicts["progress"].valid, verdicts["settling"].valid) == (valid, "unknown")
+    assert named in verdicts["settling"].note
+
+
+def test_a_gap_between_the_regions_is_an_obstacle(monkeypatch):
+    right = SimProbes.routes
+
+    async def routes(*arguments):
+        return (await right(*arguments))[1:]
+
+    monkeypatch.setattr(SimProbes, "routes", routes)
+    assert "cover" in probed()[0]["settling"].note
+
+
+def test_servers_that_miss_every_deadline_have_not_stalled(monkeypatch):
+    right = SimProbes.write
+
+    async def write(*arguments):
+        await asyncio.sleep(20)
+        return await right(*arguments)
+
+    monkeypatch.setattr(SimProbes, "write", write)
+    verdicts, _, _ = probed(time_limit="70s", rate=1)
+    assert verdicts["progress"].details["longest_outage_ns"] > verdicts["progress"].details["bound_ms"] * 1e6
+    assert not verdicts["progress"].counts
+
+
+def test_probes_that_fail_leave_the_other_verdicts_alone(monkeypatch):
+    def fail(*_):
+        raise EnvironmentFailure("their process has ended")
+
+    monkeypatch.setattr(SimProbes, "members", fail)
+    verdicts, _, _ = probed()
+    assert (verdicts["progress"].valid, verdicts["balance"].valid) == ("unknown", True)
+    assert "has ended" in verdicts["progress"].note
+
+
+def test_on_a_cluster_of_the_user_probes_write_only_below_the_prefix(monkeypatch):
+    right = SimProbes.write
+    keys = []
+    monkeypatch.setattr(Settling, "_creates_cluster", False)
+    monkeypatch.setattr(SimProbes, "write", lambda *arguments: keys.append(arguments[3]) or right(*arguments))
+    verdicts, settles, _ = probed()
+    assert (verdicts["progress"].valid, settles) == (True, [])
+    assert {key[:12] for key in keys} == {b"qq/bank/sim/"}
+
+
+@pytest.mark.long
+def test_a_library_that_stops_working_is_blamed_and_not_the_cluster(monkeypatch):
+    right = SimStore.begin
+
+    async def begin(*arguments, **options):
+        if 10 < asyncio.get_running_loop().time() < 160:
+            raise UnavailableBeforeCommit("it has lost its connection")
+        return await right(*arguments, **options)
+
+    monkeypatch.setattr(SimStore, "begin", begin)
+    progress = probed(time_limit="165s")[0]["progress"]
+    assert (progress.valid, set(progress.counts)) == ("unknown", {"stalled-library"})
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(1, 4))
+@pytest.mark.parametrize(("nemesis", "limit"), [("all", "30s"), ("outage,kill,schedule", "140s")])
+def test_a_sound_cluster_never_stalls(seed, nemesis, limit):
+    verdicts, _, _ = probed(seed=seed, nemesis=nemesis, time_limit=limit, change_feed=True)
+    assert verdicts["progress"].valid is verdicts["settling"].valid is True
+    assert not [each for each in verdicts.values() if each.valid is False]
