@@ -8,6 +8,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from quorumquake.checkers.client_library import CLIENT_ANOMALY, CLIENT_CHECKERS
 from quorumquake.checkers.library.mistakes import TAP
+from quorumquake.checkers.progress.checker import NAME as PROGRESS
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
@@ -78,6 +79,10 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
     # With other libraries than tikv-client, the servers may have lost the missing part of a commit.
     if verdict.checker in CLIENT_CHECKERS and (verdict.checker != CLIENT_ANOMALY or library == "tikv-client"):
         return library_tracker(library)
+    if anomaly.name == "stalled-library":
+        return library_tracker(library)
+    if verdict.checker == PROGRESS:  # the probes use no library
+        return PD if anomaly.name == "stalled-timestamps" else TIKV
     tracker = PD if results.workload == "tso" else TIKV
     has_gaps = any(each.checker == TAP and each.assumed for each in results.verdicts)
     is_undecided = has_gaps or verdict.checker == CLIENT_ANOMALY or library == "tikv-client"

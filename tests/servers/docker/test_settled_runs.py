@@ -21,3 +21,4 @@ def test_a_run_with_churn_writes_to_each_region_and_says_what_it_could_not_see(s
     measured = verdicts["settling"]["details"]["measured"]
     assert int(measured.split()[0]) > 1
     assert "do not reveal" in measured
+    assert verdicts["progress"]["valid"] is True, output
