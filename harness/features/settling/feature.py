@@ -96,7 +96,7 @@ class Settling(Feature):
                 yield
             finally:
                 if self._prober is not None:
-                    await self._prober.close()
+                    await self._prober.forget_requests()
                 with contextlib.suppress(OSError):  # the checker misses this entry
                     self._record.add(End(self._failure))
 

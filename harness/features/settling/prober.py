@@ -57,9 +57,9 @@ class Prober:
         self._lag_ns = 0
         self._resolved: dict[int, tuple[str, int]] = {}  # each region's last resolved timestamp, with its store
 
-    async def close(self) -> None:
-        """Cancel the requests that still wait."""
-        await self._deadlines.close()
+    async def forget_requests(self) -> None:
+        """Cancel the requests that still wait, and discard late answers."""
+        await self._deadlines.forget()
 
     # A sweep.
 

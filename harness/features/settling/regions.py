@@ -71,16 +71,19 @@ class RegionProbe:
         Later looks follow the actual leader, so a transfer that is refused or undone is no obstacle.
         """
         prober = self._prober
+        await prober.forget_requests()  # a late answer of one leader says nothing about the next
         had_turn = self.led | self._asked_to_lead
         heirs: dict[int, str] = {}
         for route in prober.routes:
             for store in route.voters[0]:
-                if (route.id, store) not in had_turn:
+                if (route.id, store) in had_turn:
+                    continue
+                # PD refuses a store that has just started, so the next call asks again.
+                if store == route.leader or await prober.probes.transfer_leader(route, store):
                     self._asked_to_lead.add((route.id, store))
-                    if store == route.leader or await prober.probes.transfer_leader(route, store):
-                        heirs[route.id] = store
-                        self._visits.pop((route.id, route.epoch[0]), None)
-                        break
+                    heirs[route.id] = store
+                    self._visits.pop((route.id, route.epoch[0]), None)
+                    break
         deadline = prober.clock.now() + TRANSFER_NS
         while any(heirs.get(each.id, each.leader) != each.leader for each in prober.routes):
             if prober.clock.now() >= deadline:
@@ -120,7 +123,8 @@ class RegionProbe:
         if isinstance(of_leader, Answer) and of_leader.outcome == "unsupported":
             return []
         if isinstance(of_leader, Answer) or of_leader.epoch != route.epoch:
-            return [Attempt("replica", route.id, leader, leader, "it does not report the region as PD knows it")]
+            error = of_leader.error if isinstance(of_leader, Answer) else "it has another epoch than PD knows"
+            return [Attempt("replica", route.id, leader, leader, error)]
         visit.target = visit.target or of_leader.committed
         attempts = []
         for store, state in states.items():

@@ -50,11 +50,12 @@ class Deadlines:
         self._served_late.discard(subject)
         return was_served
 
-    async def close(self) -> None:
-        """Cancel the requests that still wait."""
+    async def forget(self) -> None:
+        """Cancel the requests that still wait, and discard late answers."""
         for task in self._pending:
             task.cancel()
         await asyncio.gather(*self._pending, return_exceptions=True)
+        self._served_late.clear()
 
 
 class Reply(NamedTuple):
