@@ -82,9 +82,10 @@ class Joined(_NodeEffect, frozen=True):
 
 
 class Stalled(_NodeEffect, frozen=True):
-    """Writes to the node's disk wait."""
+    """Writes to the node's disk wait; ``with_log``, those to its log too."""
 
     acts_on = "disk-access"
+    with_log: bool = False
 
 
 class Slowed(_NodeEffect, frozen=True):
@@ -316,6 +317,8 @@ async def _reconcile_clock(
 async def _reconcile_disk(faults: Faults, resource: Resource, after: Sequence[Effect]) -> Evidence:
     what, node = resource
     last = after[-1] if after else None
+    if isinstance(last, Stalled) and last.with_log:
+        return await cast("Outages", faults).stall_disk_and_log(node)
     if what == "disk-access":
         return await faults.stall_disk(node, bool(after))
     if what == "disk-speed":

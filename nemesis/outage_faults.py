@@ -135,15 +135,20 @@ class LongPartition(Outage):
 
 
 class LongDiskStall(Outage):
-    """A server's disk hangs."""
+    """A server's disk hangs. Its log may hang too, as it does if both share a volume."""
 
     kind = "outage-disk-stall"
     wording = ("hanging disk", "hanging disks")
     needs = (KEEP_OUTAGES, "stall_disk")
+    parameters = (Parameter("log", choice("works", "hangs"), "works"),)
+
+    def draw_parameters(self, stream: Stream) -> FaultParams:
+        """Draw whether the log hangs."""
+        return {"log": stream.choice(("works", "hangs"))}
 
     def effect(self, node: str, plan: FaultParams, topology: Topology) -> Effect:  # noqa: ARG002
         """Return the effect that stalls the disk."""
-        return Stalled(node)
+        return Stalled(node, with_log=plan["log"] == "hangs")
 
 
 class LongDiskSlow(Outage):

@@ -271,6 +271,7 @@ class CombinedFaults:
     add_raft_rule = _delegated("add_raft_rule")
     raft_tally = _delegated("raft_tally")
     remove_raft_rule = _delegated("remove_raft_rule")
+    stall_disk_and_log = _delegated("stall_disk_and_log")
     retire = _delegated("retire")
     readmit = _delegated("readmit")
 

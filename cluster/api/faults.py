@@ -257,6 +257,10 @@ class Outages(Protocol):
         """Start a server again if it has ended itself."""
         ...
 
+    async def stall_disk_and_log(self, node: str) -> Evidence:
+        """Block the server's writes to its disk and to its log, until ``stall_disk`` unblocks them."""
+        ...
+
     async def retire(self, node: str) -> Evidence:
         """Let the cluster give up a dead server: a store loses its replicas, and a member of PD its membership."""
         ...

@@ -6,8 +6,8 @@ import subprocess
 
 import pytest
 
-from quorumquake.cluster.hosts.disks import NodeDisk
 from quorumquake.cluster.hosts.host import ServerState
+from quorumquake.cluster.hosts.node_disk import NodeDisk
 
 
 @pytest.mark.parametrize(("iops", "ended_by"), [(1, signal.SIGKILL), (0, signal.SIGTERM)])

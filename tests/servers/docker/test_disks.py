@@ -83,7 +83,7 @@ async def inject_all_at_once(cluster):
     filled = await verified(faults.fill_disk("kv1", True, 100))
     assert filled["reserve_mb"] > filled["free_mb"][0] > filled["reserve_mb"] / 2 > filled["free_mb"][1] > 0
     await verified(faults.fill_disk("kv1", False))
-    await verified(faults.stall_disk("kv1", True))
+    assert (await verified(faults.stall_disk_and_log("kv1")))["log_waits"]
     await cut_power_under_a_stall(cluster)
     # Each of these would wait for ever for a thread that waits for its disk.
     if cluster.capabilities()["skew"].available:

@@ -14,8 +14,8 @@ from pathlib import Path
 import msgspec
 
 from quorumquake.cluster.api import Cut, Degradation
-from quorumquake.cluster.hosts.disks import NodeDisk
 from quorumquake.cluster.hosts.host import ServerState
+from quorumquake.cluster.hosts.node_disk import NodeDisk
 from quorumquake.cluster.linux import delay_queue, netns
 from quorumquake.cluster.linux.clock.clocks import ProcessClocks
 from quorumquake.cluster.linux.delays import Delays
