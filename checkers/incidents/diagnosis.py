@@ -42,6 +42,7 @@ _KINDS: Final = {
     symptoms.FAILED_WRITE: ("G1a", "dirty-update", "refused-but-executed", "log-of-failed-order"),
     symptoms.TIMESTAMPS: ("commit-before-start", "duplicate-commit-ts"),
     symptoms.NO_RECOVERY: ("slow-recovery",),
+    symptoms.STALL: tuple(name for name in ANOMALIES if name.startswith("stalled-")),
 }
 _KIND_OF: Final = {name: kind for kind, names in _KINDS.items() for name in names}
 _OF_MONEY: Final = frozenset(("money", "totals", "balances", "escrow"))  # checkers

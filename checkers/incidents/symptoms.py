@@ -23,6 +23,7 @@ TIMESTAMPS: Final = "timestamps-out-of-order"
 DELETED_KEYS: Final = "deleted-keys-return"
 SKIPPED_KEYS: Final = "skipped-keys"
 NO_RECOVERY: Final = "no-recovery"
+STALL: Final = "stall"
 OTHER: Final = "other"
 
 NEAR_NS: Final = 5 * SECOND  # cases that are this close belong together

@@ -84,7 +84,7 @@ class Incident(msgspec.Struct, frozen=True):
     Attributes:
         kind: what a client saw: ``lost-writes``, ``stale-reads``, ``partial-commit``, ``failed-write-shows``,
             ``lost-update``, ``timestamps-out-of-order``, ``deleted-keys-return``, ``skipped-keys``, ``no-recovery``,
-            or ``other``.
+            ``stall`` or ``other``.
         sentence: what the history proves, in one sentence. Reports must escape it, like all texts here.
         details: further sentences that the history proves, for example about money.
         coincides: sentences about the faults at that time. They prove no cause.
