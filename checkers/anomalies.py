@@ -343,7 +343,7 @@ _OF_PROGRESS: Final = {
     "stalled-replica": Description("progress", "Stalled replica",
         "After the faults, a replica that was behind applied nothing within the bound."),
     "stalled-timestamps": Description("progress", "Stalled timestamps",
-        "PD gave no timestamp within the bound, although its majority was healthy and connected."),
+        "PD gave no current timestamp within the bound, although its majority was healthy and connected."),
     "stalled-resolved-ts": Description("progress", "Stalled resolved timestamp",
         "A region took writes, but its resolved timestamp stood still for the bound, and no live lock held it back."),
     "stalled-library": Description("progress", "Stalled client library",

@@ -12,7 +12,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 
 _SYMPTOMS: Final[dict[Kind, str]] = {
-    "timestamps": "PD gave no timestamp",
+    "timestamps": "PD gave no current timestamp",
     "region": "region {region} did not serve",
     "key": "key {name} in region {region} could not be read and locked",
     "resolved-ts": "the resolved timestamp of region {region} stood still on {node}",

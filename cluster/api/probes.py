@@ -90,6 +90,10 @@ class Probes(Protocol):
         """Ask one member of PD for a timestamp."""
         ...
 
+    async def wall_ms(self, member: str) -> int | None:
+        """Return the time of a member's own clock, which may be rounded down; None if it does not say."""
+        ...
+
     async def member_state(self, member: str) -> ReplicaState | str:
         """Return what a member of PD says of its own Raft group, or why it says nothing."""
         ...

@@ -22,7 +22,7 @@ from quorumquake.cluster.sim.peer import Peer
 from quorumquake.cluster.sim.raft import Raft
 from quorumquake.cluster.sim.tikv import TikvServer
 from quorumquake.harness.core.probes import LockState, ReplicaRecords, ReplicaState
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.time import MILLISECOND, SECOND
 
 _SILENT: Final = "it does not answer"
 _OF_NO_REGION: Final = wire.StoreRequest(wire.RegionContext(0, wire.RegionEpoch(0, 0)), wire.Get(b"", 0))
@@ -66,6 +66,10 @@ class SimProbes:
         """Ask a member for a timestamp."""
         found = await self._rpc.call(member, wire.GetTimestamps(1), round(limit_s * SECOND))
         return Answer("served", ts=found.last) if isinstance(found, wire.Timestamps) else _answer(found)
+
+    async def wall_ms(self, member: str) -> int | None:
+        """Return the time of a member's clock."""
+        return self._pd[member].wall() // MILLISECOND
 
     async def member_state(self, member: str) -> ReplicaState | str:
         """Return the state of a member."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from email.utils import parsedate_to_datetime
 from typing import Any, BinaryIO, Final, NamedTuple
 
 import httpx
@@ -70,7 +71,7 @@ class TikvProbes:
     def __init__(self, cluster: ProbedCluster, process: ProbeProcess) -> None:
         self._cluster = cluster
         self._process = process
-        self._http: dict[str, httpx.AsyncClient] = {}  # by store, so that a frozen one cannot take all connections
+        self._http: dict[str, httpx.AsyncClient] = {}  # by server, so that a frozen one cannot take all connections
         self._apis: dict[tuple[str, ...], PdApi] = {}
         self._stores: dict[str, StoreView] = {}
         self._store_names: dict[int, str] = {}
@@ -120,6 +121,13 @@ class TikvProbes:
     async def timestamp(self, member: str, limit_s: float) -> Answer:
         """Ask one member of PD for a timestamp."""
         return _answer_of(await self._ask_member("timestamp", member, limit_s), self._member_names)
+
+    async def wall_ms(self, member: str) -> int | None:
+        """Read a member's clock from the date of a page of etcd, which PD does not forward to its leader."""
+        with contextlib.suppress(httpx.HTTPError, KeyError, ValueError):
+            page = await self._http_to(member).get(f"{self._cluster.access.url(self._members()[member])}/version")
+            return int(parsedate_to_datetime(page.headers["date"]).timestamp()) * 1000
+        return None
 
     async def member_state(self, member: str) -> ReplicaState | str:
         """Return the state of a member's etcd. A candidate appears as a follower, and ``last`` is ``committed``."""
@@ -181,9 +189,7 @@ class TikvProbes:
         if known is None or not known.status_address:
             return Answer("unsupported", "PD knows no status port of the store")
         url = self._cluster.access.url(reachable_status_address(known.address, known.status_address))
-        if store not in self._http:
-            self._http[store] = self._cluster.access.http_client(_CALL_S)
-        return await read_replica_state(self._http[store], url, route.id, self._name_of)
+        return await read_replica_state(self._http_to(store), url, route.id, self._name_of)
 
     async def records(self, route: Route, store: str, above_ts: int, limit_s: float) -> ReplicaRecords | str:
         """Return the records of a replica, or why there are none."""
@@ -209,6 +215,11 @@ class TikvProbes:
         with contextlib.suppress(PdError, TimeoutError):
             async with asyncio.timeout(_HTTP_CALLS_S):
                 yield self._api()
+
+    def _http_to(self, server: str) -> httpx.AsyncClient:
+        if server not in self._http:
+            self._http[server] = self._cluster.access.http_client(_CALL_S)
+        return self._http[server]
 
     def _note_stores(self, stores: Iterable[StoreView]) -> None:
         """Name the stores. One whose node has left keeps its name, until a newer store takes it."""

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.progress.stalls import StallFinder
 from quorumquake.cluster.api.probes import Answer, Probes, Route
+from quorumquake.cluster.api.store import LOGICAL_BITS
 from quorumquake.harness.core.probes import Attempt, Conditions, ReplicaState, Subject, Sweep
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.features.settling.record import ProbeRecord
@@ -20,7 +21,9 @@ from quorumquake.harness.system.aio import all_of
 
 SWEEP_NS: Final = SECOND  # at least
 _BEAT_NS: Final = 250 * MILLISECOND  # how often the harness measures its own lag
+_STALE_MS: Final = 10_000  # the longest ``tso-update-physical-interval`` that PD allows
 _TIMESTAMPS: Final[Subject] = ("timestamps", 0, "")
+_STANDS_STILL: Final = "the time in its timestamps stands still"
 
 ProbeRegion = Callable[[Route], Awaitable[list[Attempt]]]
 
@@ -116,13 +119,13 @@ class Prober:
         for group in ([each for each in members if each == self._pd], [each for each in members if each != self._pd]):
             asked = (self._deadlines.ask(_TIMESTAMPS, self.probes.timestamp(each, self._limit_s)) for each in group)
             for member, answer in zip(group, await all_of(asked), strict=True):
-                if answer.outcome == "served":
+                errors[member] = await self._why_not_current(member, answer)
+                if not errors[member]:
                     self._pd = member
                     self._ts = answer.ts
                     return Attempt("timestamps", node=member)
-                errors[member] = answer.error or answer.outcome
         states = dict(zip(members, await all_of(map(self.probes.member_state, members)), strict=True))
-        node = min(errors, key=lambda each: not _leads(states[each]))
+        node = min(errors, key=lambda each: (not errors[each].startswith(_STANDS_STILL), not _leads(states[each])))
         return Attempt(
             "timestamps",
             node=node,
@@ -132,6 +135,19 @@ class Prober:
             voters=(tuple(members),),
             replicas=states,
         )
+
+    async def _why_not_current(self, member: str, answer: Answer) -> str:
+        """Return why an answer has no current timestamp; empty if it has.
+
+        While PD's time stands still, no lock expires. That is right only if its clock has stepped back.
+        """
+        if answer.outcome != "served":
+            return answer.error or answer.outcome
+        physical_ms = answer.ts >> LOGICAL_BITS
+        if physical_ms != self._ts >> LOGICAL_BITS or (wall_ms := await self.probes.wall_ms(member)) is None:
+            return ""
+        behind_ms = wall_ms - physical_ms
+        return f"{_STANDS_STILL}, {behind_ms // 1000} s behind its own clock" if behind_ms > _STALE_MS else ""
 
     async def _probe(self, route: Route, probe_region: ProbeRegion) -> list[Attempt]:
         """Probe a region, and add the states of its replicas to the failures whose bound has passed."""

@@ -8,6 +8,7 @@ import pytest
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.api.probes import Answer, Route
 from quorumquake.cluster.sim.client import SimStore
+from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.probes import SimProbes
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -128,6 +129,18 @@ def test_servers_that_miss_every_deadline_have_not_stalled(monkeypatch):
     verdicts, _, _ = probed(time_limit="70s", rate=1)
     assert verdicts["progress"].details["longest_outage_ns"] > verdicts["progress"].details["bound_ms"] * 1e6
     assert not verdicts["progress"].counts
+
+
+@pytest.mark.parametrize(("clock_goes_on", "counts"), [(True, {"stalled-timestamps": 1}), (False, {})])
+def test_a_time_that_stands_still_is_a_stall_only_behind_the_clock_of_pd(monkeypatch, clock_goes_on, counts):
+    start_ms = 1_800_000_000_000
+
+    async def wall_ms(*_):
+        return start_ms + clock_goes_on * int(asyncio.get_running_loop().time() * 1000)
+
+    monkeypatch.setattr(PdMember, "wall", lambda _: start_ms * 10**6)
+    monkeypatch.setattr(SimProbes, "wall_ms", wall_ms)
+    assert probed(time_limit="80s", rate=1, deep=False)[0]["progress"].counts == counts
 
 
 def test_probes_that_fail_leave_the_other_verdicts_alone(monkeypatch):
