@@ -341,7 +341,7 @@ _OF_PROGRESS: Final = {
     "stalled-key": Description("progress", "Stalled key",
         "A key could not be read and locked within the bound, although its region served and no live lock held it."),
     "stalled-replica": Description("progress", "Stalled replica",
-        "After the faults, a replica that was behind applied nothing within the bound."),
+        "After the faults, a replica applied nothing although it was behind, or served no read, within the bound."),
     "stalled-timestamps": Description("progress", "Stalled timestamps",
         "PD gave no current timestamp within the bound, although its majority was healthy and connected."),
     "stalled-resolved-ts": Description("progress", "Stalled resolved timestamp",

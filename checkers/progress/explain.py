@@ -16,7 +16,7 @@ _SYMPTOMS: Final[dict[Kind, str]] = {
     "region": "region {region} did not serve",
     "key": "key {name} in region {region} could not be read and locked",
     "resolved-ts": "the resolved timestamp of region {region} stood still on {node}",
-    "replica": "the replica of region {region} on {name} did not catch up",
+    "replica": "the replica of region {region} on {name} was stuck",
     "library": "the client library failed to write key {name}",
 }
 _ERROR: Final = 300  # characters

@@ -102,6 +102,10 @@ class Probes(Protocol):
         """Read an unused key, and commit a lock of it in one phase. That passes Raft, and writes no value."""
         ...
 
+    async def read(self, route: Route, store: str, key: bytes, ts: int, limit_s: float) -> Answer:
+        """Read a key on any replica, as a follower read does."""
+        ...
+
     async def lock(self, route: Route, store: str, key: bytes, ts: int, limit_s: float) -> Answer:
         """Read a key, lock it pessimistically without waiting, and release it. That leaves no record."""
         ...

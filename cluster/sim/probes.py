@@ -81,6 +81,11 @@ class SimProbes:
         prewrite = wire.Prewrite((wire.Mutation("lock", key),), key, ts, COMMIT_TTL_MS, early=early)
         return await self._send(route, store, limit_s, wire.Get(key, ts), prewrite)
 
+    async def read(self, route: Route, store: str, key: bytes, ts: int, limit_s: float) -> Answer:
+        """Send a follower read."""
+        request = wire.StoreRequest(_context(route), wire.Get(key, ts), "follower")
+        return _answer(await self._rpc.call(store, request, round(limit_s * SECOND)))
+
     async def lock(self, route: Route, store: str, key: bytes, ts: int, limit_s: float) -> Answer:
         """Read, lock and release a key."""
         lock = wire.PessimisticLock((key,), key, ts, ts, COMMIT_TTL_MS)
@@ -154,12 +159,16 @@ class SimProbes:
 
     async def _send(self, route: Route, store: str, limit_s: float, *commands: wire.Command) -> Answer:
         """Send one command after another, until one fails."""
-        context = wire.RegionContext(route.id, wire.RegionEpoch(version=route.epoch[0], conf_ver=route.epoch[1]))
+        context = _context(route)
         for command in commands:
             answer = _answer(await self._rpc.call(store, wire.StoreRequest(context, command), round(limit_s * SECOND)))
             if answer.outcome != "served":
                 return answer
         return Answer("served")
+
+
+def _context(route: Route) -> wire.RegionContext:
+    return wire.RegionContext(route.id, wire.RegionEpoch(version=route.epoch[0], conf_ver=route.epoch[1]))
 
 
 def _answer(found: Any) -> Answer:

@@ -165,6 +165,10 @@ class TikvProbes:
         """Commit a lock of an unused key, or delete a raw one. TiKV logs a warning if two writes share a ``ts``."""
         return _answer_of(await self._ask_replica("write", route, store, limit_s, key=key, ts=ts), self._store_names)
 
+    async def read(self, route: Route, store: str, key: bytes, ts: int, limit_s: float) -> Answer:
+        """Send a follower read."""
+        return _answer_of(await self._ask_replica("read", route, store, limit_s, key=key, ts=ts), self._store_names)
+
     async def lock(self, route: Route, store: str, key: bytes, ts: int, limit_s: float) -> Answer:
         """Read a key, lock it and release it. If the release fails, the lock expires a second after ``ts``."""
         return _answer_of(await self._ask_replica("lock", route, store, limit_s, key=key, ts=ts), self._store_names)

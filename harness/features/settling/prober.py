@@ -168,9 +168,7 @@ class Prober:
 
     async def write(self, route: Route) -> Attempt | None:
         """Read and write a key of our own in a region; return None if it has room for none."""
-        # Each attempt has a new key, because a failed one can leave a lock.
-        key = max(route.start, self._prefix) + b"\0probe-%d" % next(self._numbers)
-        if not route.contains(key) or not key.startswith(self._prefix):
+        if (key := self._new_key(route)) is None:
             return None
         subject: Subject = ("region", route.id, "")
         stall = self.stalls.current.get(subject)
@@ -181,6 +179,21 @@ class Prober:
 
         reply = await self._router.send(route, ask, tries_all=stall is not None and stall.last.replicas is not None)
         return self.attempt(subject, route, reply)
+
+    def _new_key(self, route: Route) -> bytes | None:
+        """Each attempt has a new key, because a failed one can leave a lock."""
+        key = max(route.start, self._prefix) + b"\0probe-%d" % next(self._numbers)
+        return key if route.contains(key) and key.startswith(self._prefix) else None
+
+    async def read(self, route: Route, store: str) -> Answer:
+        """Read a key of our own on a follower. A read that is impossible counts as served."""
+        if (key := self._new_key(route)) is None:
+            return Answer("served")
+        request = self.probes.read(route, store, key, self._ts, self._limit_s)
+        answer = await self._deadlines.ask(("replica", route.id, store), request)
+        if answer.outcome in ("served", "unsupported"):
+            return Answer("served")
+        return Answer(answer.outcome, f"it has caught up, but serves no read: {answer.error}")
 
     async def lock(self, route: Route, leader: str, key: bytes) -> Attempt | None:
         """Read and lock a key of the workload, and resolve a lock that is in the way. Return None for raw keys."""

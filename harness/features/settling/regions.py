@@ -115,7 +115,7 @@ class RegionProbe:
         return attempts
 
     async def _probe_replicas(self, route: Route, leader: str, visit: _Visit) -> list[Attempt]:
-        """Return whether each replica has applied the first write of this visit; nothing if the stores do not say."""
+        """Return whether each replica has applied this visit's first write, and serves a read; nothing if unknown."""
         if all(("replica", route.id, store) in visit.passed for store in route.peers):
             return []
         states = await self._prober.replicas(route)
@@ -126,12 +126,18 @@ class RegionProbe:
             error = of_leader.error if isinstance(of_leader, Answer) else "it has another epoch than PD knows"
             return [Attempt("replica", route.id, leader, leader, error)]
         visit.target = visit.target or of_leader.committed
-        attempts = []
-        for store, state in states.items():
-            reply = Reply(leader, _catch_up(state, route.peers[store], visit.target), (leader,))
-            attempt = self._prober.attempt(("replica", route.id, store), route, reply)
-            attempts.append(replace(attempt, mark=state.applied if isinstance(state, ReplicaState) else 0))
-        return attempts
+        return await all_of(self._probe_replica(route, leader, *each, visit.target) for each in states.items())
+
+    async def _probe_replica(
+        self, route: Route, leader: str, store: str, state: ReplicaState | Answer, target: int
+    ) -> Attempt:
+        answer = _catch_up(state, route.peers[store], target)
+        progress = state.applied if isinstance(state, ReplicaState) else 0
+        if answer.outcome == "served" and store != leader:
+            answer = await self._prober.read(route, store)
+            progress = target  # further entries do not help a read
+        attempt = self._prober.attempt(("replica", route.id, store), route, Reply(leader, answer, (leader,)))
+        return replace(attempt, mark=progress)
 
 
 def _has_passed(attempt: Attempt) -> bool:

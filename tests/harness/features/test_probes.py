@@ -108,6 +108,18 @@ def test_a_replica_that_does_not_follow_is_named(monkeypatch, change, named, val
     assert named in verdicts["settling"].note
 
 
+def test_a_follower_that_applies_everything_but_serves_no_read_has_stalled(monkeypatch):
+    right = SimProbes.read
+
+    async def read(probes, route, store, *rest):
+        return Answer("timeout") if (route.id, store) == (1, "kv3") else await right(probes, route, store, *rest)
+
+    monkeypatch.setattr(SimProbes, "read", read)
+    (anomaly,) = probed()[0]["progress"].anomalies
+    assert anomaly.name == "stalled-replica"
+    assert "region 1 on kv3" in anomaly.explanation
+
+
 def test_a_gap_between_the_regions_is_an_obstacle(monkeypatch):
     right = SimProbes.routes
 

@@ -63,6 +63,7 @@ type call struct {
 	keyspace
 	clusterID uint64
 	conn      *grpc.ClientConn
+	anyRole   bool // a follower may serve the request
 }
 
 var operations = map[string]func(call, context.Context) reply{
@@ -71,6 +72,7 @@ var operations = map[string]func(call, context.Context) reply{
 	"member":      call.member,
 	"ping":        call.ping,
 	"write":       call.write,
+	"read":        call.readOnReplica,
 	"lock":        withoutRaw(call.lock),
 	"oldest-lock": withoutRaw(call.oldestLock),
 	"resolved-ts": withoutRaw(call.resolvedTS),

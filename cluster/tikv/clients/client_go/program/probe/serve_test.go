@@ -117,7 +117,7 @@ func TestOutcomesAndTheirRequests(t *testing.T) {
 
 func TestRawKeysGetNoTransactionalCall(t *testing.T) {
 	b := start(t, nil, true)
-	ops := []string{"ping", "write", "lock", "oldest-lock", "resolved-ts", "records"}
+	ops := []string{"ping", "write", "read", "lock", "oldest-lock", "resolved-ts", "records"}
 	outcomes := tikvtest.Mapped(ops, func(op string) string { return b.ask(request{Op: op}).Outcome })
 	tikvtest.ExpectText(t, outcomes, "[served served unsupported unsupported unsupported unsupported]")
 	tikvtest.ExpectText(t, b.methods, "[RawGet RawGet RawDelete]")

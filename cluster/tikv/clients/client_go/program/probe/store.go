@@ -30,6 +30,7 @@ func (c call) target() *kvrpcpb.Context {
 		RegionId:    c.Replica.Region,
 		RegionEpoch: &metapb.RegionEpoch{Version: c.Replica.Epoch[0], ConfVer: c.Replica.Epoch[1]},
 		Peer:        &metapb.Peer{Id: c.Replica.Peer, StoreId: c.Replica.Store},
+		ReplicaRead: c.anyRole,
 		// Otherwise the probes of a whole outage would queue up before the first one after it.
 		MaxExecutionDurationMs: c.LimitMS,
 	}
@@ -54,6 +55,13 @@ func (c call) read(ctx context.Context) (reply, error) {
 	}
 	got, err := c.store().KvGet(ctx, &kvrpcpb.GetRequest{Context: c.target(), Key: c.full(c.Key), Version: c.TS})
 	return c.ofStore(err, got.GetRegionError(), got.GetError()), err
+}
+
+// readOnReplica is a follower read, for which the replica asks its leader for a read index.
+func (c call) readOnReplica(ctx context.Context) reply {
+	c.anyRole = true
+	answer, _ := c.read(ctx)
+	return answer
 }
 
 // write commits a record of the type Lock, which readers and the change feed skip.
