@@ -35,6 +35,8 @@ ALLOWED = {
     "harness/campaigns/guarantees.py": ["if upgrade-to"],  # plans early, to refuse a short time limit
     "cluster/sim/cluster.py": ["deep"],  # the released name of its argument for quick elections
     "cluster/sim/bugs/scans.py": ["deep"],  # an option that a planted bug needs
+    "cluster/sim/bugs/stalls.py": ["deep", "deep"],  # the same
+    "harness/run/clusters.py": ["deep"],  # the default time limit needs the timers before a run has features
     # These load or list the files of settings, all in the same way.
     "cluster/tikv/layout.py": ["deep", "kv_layers"],
     "cluster/tikv_in_docker.py": ["kv_layers"],
