@@ -31,6 +31,7 @@ from quorumquake.harness.core.text import printable
 _CALL_S: Final = 3.0
 _HTTP_CALLS_S: Final = 8.0  # for a method that asks PD's members in turn
 _START_S: Final = 30.0
+_PAUSE_S: Final = 3600  # outlasts the cluster; PD does not store it
 
 
 class ProbedCluster(NamedTuple):
@@ -139,8 +140,10 @@ class TikvProbes:
         return ReplicaState(role, own.term, leader, own.committed, own.committed, own.applied, epoch=(0, 0))
 
     async def cancel_orders(self) -> None:
-        """Cancel all operators of PD, if the cluster is ours."""
+        """Pause PD's schedulers and cancel all its operators, if the cluster is ours."""
         if self._cluster.is_ours:
+            async with self._asking_pd() as api:  # a balancer would move the leader away from a broken replica
+                await api.pause_scheduler("all", _PAUSE_S)
             async with self._asking_pd() as api:
                 await api.withdraw(*await api.moving_regions())
 

@@ -15,8 +15,10 @@ from quorumquake.harness.check.whole_run import has_certain_anomaly
 from quorumquake.harness.core.errors import GAVE_UP
 from quorumquake.harness.core.generators import Modified, NextOp, is_taken
 from quorumquake.harness.core.interfaces import Context, Generator
+from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Feature, Phase, StopMode
+from quorumquake.harness.history.fault_table import OUTAGE
 
 PATIENCE_S: Final = 45.0  # after the main phase; elections and the locks of dead clients take up to 40 s
 _LOOK_S: Final = 5.0  # between two checks, at least
@@ -45,6 +47,11 @@ class GiveUp(Feature):
             return answer
 
         return Modified(generator, next_op) if phase == "main" else generator
+
+    def observe(self, op: Op) -> None:
+        """Let ``settle`` finish in a run that looks for stalls, or one stall would hide the next. It has a limit."""
+        if op.f == SETTLE and op.process == NEMESIS and (self.spec.probes or OUTAGE in self.spec.nemesis):
+            self._next_look = math.inf
 
     def tick(self, recorded_until: int) -> None:
         """If a check is due, check the history so far, and abort the run if an anomaly is certain."""
