@@ -127,7 +127,7 @@ class Probes(Protocol):
         ...
 
     async def cancel_orders(self) -> None:
-        """Cancel the moves, splits and merges that PD has on order, if PD answers."""
+        """Stop PD's balancing, and cancel the moves, splits and merges that it has on order, if PD answers."""
         ...
 
     async def transfer_leader(self, route: Route, store: str) -> bool:

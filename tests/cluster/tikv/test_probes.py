@@ -8,6 +8,7 @@ import httpx
 import pytest
 
 from quorumquake.cluster.api.probes import Answer, Route
+from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.probe import probe_process
 from quorumquake.cluster.tikv.probes import ProbedCluster, TikvProbes
 from quorumquake.cluster.tikv.replica_state import read_replica_state
@@ -73,6 +74,29 @@ def test_a_foreign_cluster_gets_no_scan_of_records():
         assert isinstance(await probes.records(ROUTE, "kv1", 0, 1), str)
 
     with_replies([routes({1: "a:2"}), {"records": {"applied": [1, 1], "keys": {}}}], work)
+
+
+def answer_http(monkeypatch, answer):
+    monkeypatch.setattr(Access, "http_client", lambda *_: httpx.AsyncClient(transport=httpx.MockTransport(answer)))
+
+
+@pytest.mark.parametrize(("is_ours", "orders"), [(True, ["/pd/api/v1/schedulers/all"]), (False, [])])
+def test_only_our_own_pd_stops_balancing(monkeypatch, is_ours, orders):
+    sent = []
+    answer_http(monkeypatch, lambda request: sent.append(request) or httpx.Response(200, json=[]))
+    with_replies([], TikvProbes.cancel_orders, CLUSTER._replace(is_ours=is_ours))
+    assert [each.url.path for each in sent if each.method == "POST"] == orders
+
+
+@pytest.mark.parametrize(
+    ("headers", "wall_ms"), [({"Date": "Thu, 01 Jan 1970 00:01:40 GMT"}, 100_000), ({"Date": "soon"}, None), ({}, None)]
+)
+def test_the_clock_of_a_member_is_the_date_of_its_page(monkeypatch, headers, wall_ms):
+    async def work(probes):
+        assert await probes.wall_ms("pd1") == wall_ms
+
+    answer_http(monkeypatch, lambda _: httpx.Response(200, headers=headers))
+    with_replies([], work)
 
 
 def test_the_reply_to_a_cancelled_request_is_dropped():
