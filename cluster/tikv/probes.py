@@ -144,6 +144,7 @@ class TikvProbes:
         if self._cluster.is_ours:
             async with self._asking_pd() as api:  # a balancer would move the leader away from a broken replica
                 await api.pause_scheduler("all", _PAUSE_S)
+                await api.remove_scheduler("evict-slow-store-scheduler")  # or the store that we disturbed may not lead
             async with self._asking_pd() as api:
                 await api.withdraw(*await api.moving_regions())
 

@@ -80,12 +80,17 @@ def answer_http(monkeypatch, answer):
     monkeypatch.setattr(Access, "http_client", lambda *_: httpx.AsyncClient(transport=httpx.MockTransport(answer)))
 
 
-@pytest.mark.parametrize(("is_ours", "orders"), [(True, ["/pd/api/v1/schedulers/all"]), (False, [])])
+@pytest.mark.parametrize(("is_ours", "orders"), [(True, ["all", "evict-slow-store-scheduler"]), (False, [])])
 def test_only_our_own_pd_stops_balancing(monkeypatch, is_ours, orders):
     sent = []
-    answer_http(monkeypatch, lambda request: sent.append(request) or httpx.Response(200, json=[]))
+
+    def answer(request):
+        sent.append(request)
+        return httpx.Response(200, json=["evict-slow-store-scheduler"] if "schedulers" in request.url.path else [])
+
+    answer_http(monkeypatch, answer)
     with_replies([], TikvProbes.cancel_orders, CLUSTER._replace(is_ours=is_ours))
-    assert [each.url.path for each in sent if each.method == "POST"] == orders
+    assert [each.url.path.partition("/schedulers/")[2] for each in sent if each.method != "GET"] == orders
 
 
 @pytest.mark.parametrize(
