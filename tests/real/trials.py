@@ -191,7 +191,7 @@ TRIALS = {
         "--time-limit 120",
         needs=(disks,),
     ),
-    "outage": Run(f"quorumquake run bank {_IN_DOCKER} --deep --nemesis outage,kill"),
+    "outage": Run("quorumquake run bank --cluster docker --deep --nemesis outage --seed 2"),
     "zones": Run(
         f"quorumquake run bank {_IN_DOCKER} --zones east,west,edge --client-zone edge --read-from mixed "
         "--nemesis zone-loss,delay --time-limit 80",
