@@ -119,8 +119,8 @@ func TestRawKeysGetNoTransactionalCall(t *testing.T) {
 	b := start(t, nil, true)
 	ops := []string{"ping", "write", "read", "lock", "oldest-lock", "resolved-ts", "records"}
 	outcomes := tikvtest.Mapped(ops, func(op string) string { return b.ask(request{Op: op}).Outcome })
-	tikvtest.ExpectText(t, outcomes, "[served served unsupported unsupported unsupported unsupported]")
-	tikvtest.ExpectText(t, b.methods, "[RawGet RawGet RawDelete]")
+	tikvtest.ExpectText(t, outcomes, "[served served served unsupported unsupported unsupported unsupported]")
+	tikvtest.ExpectText(t, b.methods, "[RawGet RawGet RawDelete RawGet]")
 }
 
 func TestARequestThatHangsDelaysNoOther(t *testing.T) {
