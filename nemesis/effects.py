@@ -272,15 +272,16 @@ def is_dead(effects: Sequence[Effect]) -> bool:
     return any(isinstance(effect, Dead) for effect in effects)
 
 
-def _is_replaced(effects: Sequence[Effect]) -> bool:
+def is_replaced(effects: Sequence[Effect]) -> bool:
+    """Return whether these effects let the cluster give their server up."""
     return any(isinstance(effect, Dead) and effect.replaced for effect in effects)
 
 
 async def _reconcile_server(faults: Faults, node: str, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
     """Reconcile a server's process, and its place in the cluster, which changes only while it is dead."""
-    if _is_replaced(before) == _is_replaced(after):
+    if is_replaced(before) == is_replaced(after):
         return await _reconcile_process(faults, node, before, after)
-    if _is_replaced(after):
+    if is_replaced(after):
         process = await _reconcile_process(faults, node, before, after)
         place = await cast("Outages", faults).retire(node)
     else:

@@ -16,7 +16,7 @@ import msgspec
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.faults import Outages
 from quorumquake.harness.history.run_folder import JournalEntry
-from quorumquake.nemesis.effects import DISKS, Dead, Effect, Resource, reconcile, timeout_s
+from quorumquake.nemesis.effects import DISKS, Dead, Effect, Resource, is_replaced, reconcile, timeout_s
 
 ROUNDS: Final = 2  # in the first round, other faults may still prevent the verification
 # Servers need network and disk to start. Clocks can be set only in running processes. Stores leave only if PD serves.
@@ -115,7 +115,7 @@ async def _reset_all(
 async def _reset(faults: Faults, resource: Resource, effects: Sequence[Effect]) -> Evidence:
     """Bring one resource back to normal, whether or not ``effects`` are in force on it."""
     if resource[0] == "process":
-        if any(isinstance(effect, Dead) and effect.replaced for effect in effects):
+        if is_replaced(effects):
             await cast("Outages", faults).readmit(resource[1])
         with suppress(Exception):  # there may be no process to resume; the start decides about success
             await faults.resume(resource[1])
