@@ -1,0 +1,79 @@
+"""What the check of TiKV's own rules has found in the messages between its stores."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from quorumquake.harness.core.known import Recognition
+
+FORGOTTEN_LOCK: Final = "forgotten-lock"
+
+
+class Sighting(msgspec.Struct, frozen=True):
+    """A message or a request in one line, and its time in ns since the start of the run; the set-up lies before 0."""
+
+    time_ns: int
+    text: str
+
+
+class Breach(msgspec.Struct, frozen=True):
+    """One case in which a rule was broken.
+
+    Attributes:
+        explanation: what happened, in a sentence or two.
+        time_ns: when the relay saw the message that broke the rule.
+        messages: the evidence, in the order of time.
+        key: the key as clients name it, in hexadecimal digits; empty if the breach concerns the whole region.
+        start_ts: the transaction, or 0.
+    """
+
+    explanation: str
+    region: int
+    time_ns: int
+    messages: list[Sighting]
+    key: str = ""
+    start_ts: int = 0
+
+
+class BrokenRule(msgspec.Struct, frozen=True):
+    """The breaches of one rule that have the same cause.
+
+    Attributes:
+        rule: its name in docs/reference/rules.md.
+        cause: ``FORGOTTEN_LOCK`` if the record proves that cause; otherwise empty.
+        count: the number of breaches. ``breaches`` has the first 50, and at least one.
+        recognised: the shipped finding with this cause.
+    """
+
+    rule: str
+    cause: str
+    count: int
+    breaches: list[Breach]
+    recognised: Recognition | None = None
+
+
+class RuleCount(msgspec.Struct):
+    """How many cases of a rule the record has decided, broken ones included, and how many it has left open."""
+
+    checked: int = 0
+    undecided: int = 0
+
+
+class RuleResults(msgspec.Struct):
+    """The result of all rules on the record of one run.
+
+    Attributes:
+        messages: how many the record has.
+        counts: by the name of the rule.
+        broken: those without a known cause come first.
+        left_out: the rules that were not checked, each with a phrase that says why.
+        gaps: a sentence for each thing that the record lacks.
+    """
+
+    messages: int = 0
+    counts: dict[str, RuleCount] = {}
+    broken: list[BrokenRule] = []
+    left_out: dict[str, str] = {}
+    gaps: list[str] = []
