@@ -12,8 +12,8 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import Feature
-from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of
-from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.epoch_folder import EpochFolder, prune_files
+from quorumquake.harness.history.run_folder import REQUESTS, RunFolder
 from quorumquake.harness.history.trace_file import FILE_BYTES, Block, append_block, buffers_of, read_buffer
 
 UPKEEP_S: Final = 2.0
@@ -94,17 +94,6 @@ def _is_abandoned(buffer: Path) -> bool:
 
 
 def prune_traces(folder: RunFolder, most_bytes: int) -> None:
-    """Remove the oldest traces of checked epochs until the others fit ``most_bytes``. Raises OSError.
-
-    The few epochs with a report keep theirs. So do their neighbours, because epochs overlap in time.
-    """
-    epochs = epochs_of(folder)
-    needed = [each.number for each in epochs if each.report.exists() or not each.summary.exists()]
-    kept = {number + step for number in needed for step in (-1, 0, 1)}
-    total = 0
-    for epoch in reversed(epochs):
-        if epoch.number not in kept and epoch.requests.exists():
-            total += epoch.requests.stat().st_size
-            if total > most_bytes:
-                epoch.requests.unlink()
-                append_block(folder.requests, Block(note=_PRUNED))
+    """Remove the oldest traces of checked epochs until the others fit ``most_bytes``, and note it. Raises OSError."""
+    if prune_files(folder, REQUESTS, most_bytes):
+        append_block(folder.requests, Block(note=_PRUNED))

@@ -25,6 +25,7 @@ from quorumquake.harness.history.run_folder import (
     COLUMNS,
     EPOCHS,
     HISTORY,
+    MESSAGES,
     REPORT,
     REQUESTS,
     RESULTS,
@@ -55,6 +56,7 @@ class EpochFolder:
         self.results = path / RESULTS
         self.report = path / REPORT
         self.requests = path / REQUESTS
+        self.messages = path / MESSAGES
 
     @staticmethod
     def at(path: Path) -> EpochFolder | None:
@@ -107,6 +109,25 @@ def epochs_of(run: RunFolder) -> list[EpochFolder]:
     """Return the epochs that have a folder, in order. The first one is always among them."""
     names = (path.name for path in run.epochs.iterdir())
     return [EpochFolder(run, number) for number in sorted({0, *(int(name) for name in names if name.isdecimal())})]
+
+
+def prune_files(run: RunFolder, name: str, most_bytes: int) -> bool:
+    """Remove the file ``name`` of the oldest checked epochs until the others fit ``most_bytes``. Raises OSError.
+
+    The few epochs with a report keep theirs. So do their neighbours, because epochs overlap in time.
+    Return whether a file was removed.
+    """
+    epochs = epochs_of(run)
+    needed = [each.number for each in epochs if each.report.exists() or not each.summary.exists()]
+    kept = {number + step for number in needed for step in (-1, 0, 1)}
+    total = 0
+    for epoch in reversed(epochs):
+        file = epoch.path / name
+        if epoch.number not in kept and file.exists():
+            total += file.stat().st_size
+            if total > most_bytes:
+                file.unlink()
+    return total > most_bytes
 
 
 def long_run_at(path: Path) -> RunFolder | None:

@@ -34,6 +34,7 @@ LEADERS = "leaders.jsonl"
 FEED = "feed.jsonl"
 PROBES = "probes.jsonl"
 REQUESTS = "requests.bin"
+MESSAGES = "messages.bin"
 EXITS = "exits.json"
 REACH = "reach.json"
 RECORDS = "records.json"
@@ -69,6 +70,7 @@ class RunFolder:
         self.feed = path / FEED
         self.probes = path / PROBES
         self.requests = path / REQUESTS
+        self.messages = path / MESSAGES
         self.exits = path / EXITS
         self.reach = path / REACH
         self.records = path / RECORDS

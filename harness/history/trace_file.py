@@ -72,16 +72,22 @@ def append_block(path: Path, block: Block) -> None:
         file.write(MARKER + msgspec.msgpack.encode(block))
 
 
-def read_blocks(path: Path) -> Iterator[Block | None]:
-    """Yield the blocks of a trace file, and None for each damaged one. Raises OSError."""
+def split_blocks(path: Path, marker: bytes) -> Iterator[bytes]:
+    """Yield the bytes after each marker of a file; first no bytes, if its start is damaged. Raises OSError."""
     with open_regular(path) as file:
         content = file.read(min(path.stat().st_size, 2 * FILE_BYTES))
-    if content and not content.startswith(MARKER):
-        yield None
-    starts = (found.start() for found in re.finditer(re.escape(MARKER), content))
+    if content and not content.startswith(marker):
+        yield b""
+    starts = (found.start() for found in re.finditer(re.escape(marker), content))
     for start, end in itertools.pairwise(itertools.chain(starts, [len(content)])):
+        yield content[start + len(marker) : end]
+
+
+def read_blocks(path: Path) -> Iterator[Block | None]:
+    """Yield the blocks of a trace file, and None for each damaged one. Raises OSError."""
+    for encoded in split_blocks(path, MARKER):
         try:
-            yield msgspec.msgpack.decode(content[start + len(MARKER) : end], type=Block)
+            yield msgspec.msgpack.decode(encoded, type=Block)
         except DAMAGE:
             yield None
 
