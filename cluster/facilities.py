@@ -48,6 +48,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
         timers: returns those of the servers, also before ``start``; the defaults unless the run creates the cluster.
         probes: returns the requests of probes, if the cluster is simulated.
+        message_recorder: the relay between the stores, if the run has one.
     """
 
     meter: Meter | None = None
@@ -69,6 +70,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     save_data: Callable[[Path], Coroutine[Any, Any, KeptData]] | None = None
     timers: Callable[[], Timers] = Timers
     probes: Callable[[], Probes] | None = None
+    message_recorder: RecordsMessages | None = None
 
 
 def facilities_of(cluster: Cluster) -> Facilities:
@@ -101,6 +103,26 @@ class Meter(Protocol):
 
     async def close(self) -> None:
         """Stop counting."""
+        ...
+
+
+class RecordsMessages(Protocol):
+    """Writes the messages between the stores to a file. No method raises an error."""
+
+    def record_to(self, path: Path, safe_point: int) -> None:
+        """Name the file and the first safe point, before the cluster starts."""
+        ...
+
+    def note_origin(self, monotonic_ns: int) -> None:
+        """Add time 0 of the history to the record."""
+        ...
+
+    def note_safe_point(self, ts: int) -> None:
+        """Add to the record that garbage collection is about to go up to ``ts``."""
+        ...
+
+    async def end_record(self) -> None:
+        """Write the remaining messages and the end mark. The stores go on talking."""
         ...
 
 

@@ -266,6 +266,13 @@ class RunOptions:
     probes: bool = check_option(
         False, FLAG, "Probe each region beside the workload, and report one that stops serving.", off=False
     )
+    record_messages: bool = check_option(
+        False,
+        FLAG,
+        "Record the messages between the stores and check their rules, also without --nemesis raft.",
+        needs=DOCKER,
+        off=False,
+    )
     client_anomalies: str = check_option(
         "unknown",
         choice("unknown", "fail", "ignore"),

@@ -21,6 +21,7 @@ from quorumquake.harness.features.kept_data import KeptDataSection
 from quorumquake.harness.features.known import Known
 from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.features.library_blame import LibraryBlame
+from quorumquake.harness.features.message_recording import MessageRecording
 from quorumquake.harness.features.pruning import Pruning
 from quorumquake.harness.features.reach import ReachWatch
 from quorumquake.harness.features.request_tracing import RequestTracing
@@ -57,6 +58,7 @@ FEATURES: list[type[Feature]] = [
     ReachWatch,  # it ends after LeaderWatch, whose file it reads
     LeaderWatch,
     RequestTracing,
+    MessageRecording,  # after the features that lower a safe point
     ExitWatch,
     LibraryBlame,  # after the features that add verdicts
     Known,  # last, because it may label and accept the anomalies of all others
