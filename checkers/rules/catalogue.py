@@ -11,6 +11,7 @@ OF_RAFT: Final = {
     "leader-complete": "A leader has every entry that was committed in an earlier term.",
     "ack-survives": "A peer keeps the entries that it has acknowledged.",
     "read-index": "A read index covers every entry that was known as committed before the follower asked.",
+    "read-index-term": "A leader gives a read index only after it has committed an entry of its own term.",
 }
 OF_REGIONS: Final = {
     "epochs-grow": "The epoch of a region never falls along its log.",

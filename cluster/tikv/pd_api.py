@@ -24,12 +24,12 @@ import msgspec
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.disk_size import is_low_space, parse_size
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.stored_keys import encode_key
 
 T = TypeVar("T")
 
 _PAUSE_S: Final = 0.1
 _LONGEST_PAUSE_S: Final = 0.5  # under churn, several faults wait at once, and their questions take CPU from the servers
-_GROUP: Final = 8
 _OWN_SAFE_POINT: Final = ("keyspace_level", "keyspace_level_gc", "v2")  # in a keyspace's config, by version of PD
 _EVICT: Final = "evict-leader-scheduler"
 
@@ -97,27 +97,6 @@ class MemberInfo(msgspec.Struct, frozen=True):
     name: str
     version: str
     healthy: bool
-
-
-def encode_key(key: bytes) -> bytes:
-    """Encode a client's key as transactions store it: in groups of 8 bytes, each followed by 255 minus its padding."""
-    groups = []
-    for at in range(0, len(key) + 1, _GROUP):
-        group = key[at : at + _GROUP]
-        padding = _GROUP - len(group)
-        groups.append(group + bytes(padding) + bytes([0xFF - padding]))
-    return b"".join(groups)
-
-
-def decode_key(encoded: bytes) -> bytes:
-    """Return the key that ``encode_key`` has encoded. Bytes after its last group, such as a timestamp, are dropped."""
-    key = b""
-    for at in range(0, len(encoded) - _GROUP, _GROUP + 1):
-        padding = 0xFF - encoded[at + _GROUP]
-        key += encoded[at : at + max(_GROUP - padding, 0)]
-        if padding:
-            break
-    return key
 
 
 async def until(ask: Callable[[], Awaitable[T]], holds: Callable[[T], bool], limit_s: float) -> T | None:

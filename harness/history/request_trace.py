@@ -65,6 +65,18 @@ class RequestTrace:
             sentences.append("A part of the trace of requests is damaged.")
         return sentences if sentences or self else [_NO_TRACE]
 
+    @property
+    def has_unmarked_gaps(self) -> bool:
+        """Whether a request may be missing although no ``dropped_before`` counts it. Ask after the query."""
+        return bool(self._is_damaged or self._notes or self._dropped["size"] or self._dropped["disk"])
+
+    def each_between(self, since: int, until: int) -> Iterator[TracedRequest]:
+        """Yield the requests of this time with little memory: in no fixed order, and some also without their answer."""
+        overlaps = self._overlapping(since, until)
+        for position, block in enumerate(self._blocks):
+            if overlaps(block):
+                yield from (request for request in self._expand(position) if since <= request.sent <= until)
+
     def of_operation(self, invocation: Op, completion: Op | None) -> list[TracedRequest]:
         """Return the requests that an operation caused, also late ones and those in the background.
 

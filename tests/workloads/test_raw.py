@@ -14,10 +14,11 @@ from quorumquake.cluster.api.raw import RawAnswer
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import probe
 from quorumquake.cluster.tikv.layout import config_of
-from quorumquake.cluster.tikv.pd_api import PdApi, encode_key
+from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.features.deep.padding import PaddedStore, Padding
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run

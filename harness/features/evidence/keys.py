@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from quorumquake.checkers.store.cold_keys import CHANGED
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import NEMESIS, Op, transactions_in
+from quorumquake.harness.core.stored_keys import decode_key
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.mvcc_records import KeyRecords
@@ -114,8 +115,6 @@ class KeyFinder:
 
     def _in_hexadecimal(self, text: str) -> Iterator[bytes]:
         """Yield the keys of the run in a message of TiKV, such as a panic. They may be encoded, and in a keyspace."""
-        from quorumquake.cluster.tikv.pd_api import decode_key  # noqa: PLC0415 (the check of a run loads no client)
-
         for digits in _HEXADECIMAL.findall(text) if self._prefix else ():
             logged = bytes.fromhex(digits)
             for key in (logged, decode_key(logged.removeprefix(b"z"))):

@@ -6,8 +6,9 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.tikv import handovers, pd_operations
-from quorumquake.cluster.tikv.pd_api import PdRegion, StoreInfo, encode_key
+from quorumquake.cluster.tikv.pd_api import PdRegion, StoreInfo
 from quorumquake.cluster.tikv.pd_operations import PdFaults, drain_store
+from quorumquake.harness.core.stored_keys import encode_key
 
 
 class Pd:

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import pytest
 
 from quorumquake.cluster.tikv.clients.client_go import build, mvcc
-from quorumquake.cluster.tikv.pd_api import encode_key
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import OK, Op
+from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.features.evidence import early_check
 from quorumquake.harness.features.evidence.feature import MOST_KEYS, MvccEvidence

@@ -13,10 +13,11 @@ import pytest
 import quorumquake as qq
 from quorumquake.cluster.tikv import access_check
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.cluster.tikv.pd_api import PdApi, encode_key
+from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.readiness import split_at
 from quorumquake.harness.cli.doctor_cluster import try_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.history.history import History
 from tests.servers.standin.test_feed_client import find_no_feed, with_store
 from tests.support.beds import RUST

@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.hosts.inventory.file import HostsFile, hosts_text, read_hosts
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.cluster.tikv.pd_api import encode_key
 from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.check.stored_run import read_spec, write_spec
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario

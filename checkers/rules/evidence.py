@@ -1,0 +1,65 @@
+"""Counts the cases of each rule, and keeps the first breaches with their messages."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from typing import Final
+
+from quorumquake.checkers.rules.catalogue import RULES
+from quorumquake.checkers.rules.wording import client_key, message_line
+from quorumquake.harness.core.rules import Breach, BrokenRule, RuleCount, RuleResults, Sighting
+from quorumquake.harness.history.store_message import Message
+
+_KEPT: Final = 50  # breaches of one rule and cause
+
+
+class Cases:
+    """The cases of all rules in one record.
+
+    Attributes:
+        held: by rule, the cases in which it held.
+        undecided: by rule, the cases that an unseen event could explain.
+        left_out: the rules whose cases do not count, each with the reason.
+    """
+
+    def __init__(self) -> None:
+        self.held = dict.fromkeys(RULES, 0)
+        self.undecided = dict.fromkeys(RULES, 0)
+        self.left_out: dict[str, str] = {}
+        self._broken = Counter[tuple[str, str]]()
+        self._breaches: dict[tuple[str, str], list[Breach]] = defaultdict(list)
+        self._reported: set[tuple[str, str]] = set()
+
+    def breach(
+        self,
+        rule: str,
+        region: int,
+        explanation: str,
+        evidence: Iterable[Message | Sighting],
+        *,
+        key: bytes = b"",
+        start_ts: int = 0,
+        cause: str = "",
+    ) -> None:
+        """Record that a rule is broken. Repeated messages give the same explanation, and count once."""
+        if (rule, explanation) in self._reported:
+            return
+        self._reported.add((rule, explanation))
+        self._broken[cause, rule] += 1
+        if self._broken[cause, rule] <= _KEPT:
+            lines = dict.fromkeys(message_line(each) if isinstance(each, Message) else each for each in evidence)
+            ordered = sorted(lines, key=lambda line: line.time_ns)
+            breach = Breach(explanation, region, ordered[-1].time_ns, ordered, client_key(key).hex(), start_ts)
+            self._breaches[cause, rule].append(breach)
+
+    def results(self, messages: int) -> RuleResults:
+        """Return the counts and the breaches of the rules that are not left out."""
+        counts = {rule: RuleCount(self.held[rule], self.undecided[rule]) for rule in RULES if rule not in self.left_out}
+        broken = []
+        for (cause, rule), count in sorted(self._broken.items()):
+            if rule in counts:
+                counts[rule].checked += count
+                breaches = sorted(self._breaches[cause, rule], key=lambda breach: breach.time_ns)
+                broken.append(BrokenRule(rule, cause, count, breaches))
+        return RuleResults(messages, counts, broken, self.left_out)
