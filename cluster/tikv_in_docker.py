@@ -95,7 +95,7 @@ class DockerCluster(TikvCluster):
     Attributes:
         upgrades: upgrades the nodes; None if they cannot be upgraded.
         needs_failpoints: whether ``start`` refuses stores that were built without failpoints.
-        needs_relay: whether ``start`` puts ``relay`` between the stores, for faults of Raft messages.
+        needs_relay: whether ``start`` puts ``relay`` between the stores, to disturb or record their messages.
         memory: decides whether the stores load their debug information.
         setup: decides the configuration of new servers.
         keeps_drift: whether clocks may drift even if the stores' lease is too long for that, as a scenario demands.
@@ -308,6 +308,7 @@ class DockerCluster(TikvCluster):
             expect_lost_store=lambda: self.set_up_for(self._needs._replace(lost_store=True)),
             timers=Timers if self._origin == "existing" else self.setup.timers,
             failure=lambda: self.relay.failure,
+            message_recorder=self.relay if self.needs_relay else None,
             postpone_stop=self.postpone_stop,
             save_data=save if self._origin == "for a run" else None,
         )

@@ -10,10 +10,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import os
 import socket
 import subprocess
 import tempfile
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -52,7 +54,7 @@ class _FromRelay(msgspec.Struct):
 
 
 class RaftRelay:
-    """Implements the rules of ``cluster.api.raft.RaftMessages``.
+    """Implements the rules of ``cluster.api.raft.RaftMessages``, and ``cluster.facilities.RecordsMessages``.
 
     Attributes:
         failure: why the relay has stopped working; empty while it works.
@@ -67,6 +69,7 @@ class RaftRelay:
         self._numbers = itertools.count()
         self._answers: dict[int, asyncio.Future[RaftTally]] = {}
         self._dials: set[asyncio.Task[None]] = set()
+        self._record: dict[str, Any] = {}  # the fields of the order that starts the record
 
     async def start(self) -> None:
         """Start the relay, after building it if necessary. Raises EnvironmentFailure."""
@@ -83,6 +86,8 @@ class RaftRelay:
                 start_new_session=True,
             )
         asyncio.get_running_loop().add_reader(self._control, self._receive)
+        if self._record:
+            await self._ask("record", **self._record)
 
     async def add_store_proxy(self, store: RelayedStore, direct: Sequence[str]) -> dict[str, str]:
         """Let the relay listen in a store's network; return the environment that leads the store's calls to it.
@@ -117,6 +122,23 @@ class RaftRelay:
             return RaftTally()
         return await self._ask("remove", rule=rule)
 
+    def record_to(self, path: Path, safe_point: int) -> None:
+        """Name the file of the record and its first safe point, before ``start``."""
+        self._record = {"path": os.fsencode(path.absolute()), "safe_point": safe_point}
+
+    def note_origin(self, monotonic_ns: int) -> None:
+        """Add time 0 of the history to the record."""
+        self._notify("origin", origin=monotonic_ns)
+
+    def note_safe_point(self, ts: int) -> None:
+        """Add to the record that garbage collection is about to go up to ``ts``."""
+        self._notify("safe-point", safe_point=max(ts, 0))
+
+    async def end_record(self) -> None:
+        """Write the remaining messages and the end mark. The relay answers in time even if the disk does not."""
+        with contextlib.suppress(EnvironmentFailure):
+            await self._ask("end-record")
+
     async def close(self) -> None:
         """End the relay, if it runs, and close all sockets."""
         process, self.process = self.process, None
@@ -150,6 +172,11 @@ class RaftRelay:
         if self.failure:
             raise EnvironmentFailure(self.failure)
         return answer.result()
+
+    def _notify(self, do: str, **fields: Any) -> None:
+        """Send an order to a working relay, and ignore its answer."""
+        if self.process is not None and not self.failure:
+            self._send({"number": next(self._numbers), "do": do, **fields}, ())
 
     def _send(self, order: dict[str, Any], sockets: Sequence[socket.socket]) -> None:
         try:

@@ -172,7 +172,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     cluster.api.use_keys_of(Access.of(options))
     cluster.client_links.proxy = proxy
     cluster.needs_failpoints = FAILPOINTS in options.nemesis
-    cluster.needs_relay = RAFT in options.nemesis
+    cluster.needs_relay = RAFT in options.nemesis or options.record_messages
     cluster.keeps_drift = options.faults is not None
     return cluster.in_zones(zones)
 

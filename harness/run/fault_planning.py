@@ -8,7 +8,7 @@ from functools import partial
 
 import msgspec
 
-from quorumquake.cluster.api import Cluster
+from quorumquake.cluster.api import RELAY_RAFT, Capability, Cluster
 from quorumquake.cluster.facilities import UserHosts, facilities_of
 from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.harness.config.fault_choice import MINUS, FaultChoice
@@ -111,6 +111,8 @@ def fit_faults(
     if OUTAGE in choice.injected:
         _refuse_beside_outage(options, choice)
     capabilities = cluster.capabilities()
+    if options.record_messages:
+        _require_relay(capabilities.get(RELAY_RAFT), choice)
     # With ``all``, the selection says what the cluster lacks, although the run does not have all that it supports.
     selection = select([*choice.injected, ALL] if choice.removed else choice.injected, capabilities, cluster.nodes)
     unwanted = {kind for name in choice.removed for kind in NEMESES[name].kinds}
@@ -210,6 +212,16 @@ def announce_outages(schedule: Schedule, cluster: Cluster) -> None:
     expect = facilities_of(cluster).expect_lost_store
     if expect and any(fault.kind == ReplacedStore.kind for fault in schedule.faults):
         expect()
+
+
+def _require_relay(relay: Capability | None, choice: FaultChoice) -> None:
+    if relay is None:
+        raise UsageError("--record-messages needs --cluster docker, which creates the stores for this run")
+    if not relay.available:
+        raise UsageError(f"--record-messages does not work here: {relay.reason}")
+    if OUTAGE in choice.injected:
+        reason = "whose relay hides that a store is unreachable"
+        raise UsageError(f"{OUTAGE} does not work with --record-messages, {reason}: omit one of them")
 
 
 def _refuse_beside_outage(options: RunOptions, choice: FaultChoice) -> None:

@@ -1,4 +1,4 @@
-// Package packed writes maps in msgpack without reflection, for the replies and the trace.
+// Package packed writes msgpack without reflection, and appends blocks of it to the files of a run.
 package packed
 
 import (

@@ -13,12 +13,14 @@ import (
 	"google.golang.org/grpc/status"
 
 	"quorumquake.invalid/client-go/forward"
+	"quorumquake.invalid/client-go/transcript"
 )
 
 const (
 	raftMethod        = "/tikvpb.Tikv/Raft"
 	batchMethod       = "/tikvpb.Tikv/BatchRaft"
 	snapshotMethod    = "/tikvpb.Tikv/Snapshot"
+	tabletMethod      = "/tikvpb.Tikv/TabletSnapshot" // the snapshots of the engine partitioned-raft-kv
 	checkLeaderMethod = "/tikvpb.Tikv/CheckLeader"
 
 	releasedCallLimit = 30 * time.Second // for the receiver to answer a call that was held
@@ -29,47 +31,50 @@ var errLost = status.Error(codes.Unavailable, "quorumquake has lost this call")
 // A call is one gRPC call from a store to another store.
 type call struct {
 	*forward.Call
-	ctx   context.Context // ends when the sender has gone
-	route *route
-	rules *rules
+	ctx      context.Context // ends when the sender has gone
+	route    *route
+	rules    *rules
+	recorder *transcript.Recorder
 }
 
 // handle passes a call of any method on to its receiver.
 func (r *relay) handle(_ any, in grpc.ServerStream) error {
 	caller, _ := peer.FromContext(in.Context())
 	route := r.routeOf(caller.Addr.(link))
-	c := call{forward.NewCall(in, route.conn), in.Context(), route, &r.rules}
+	c := call{forward.NewCall(in, route.conn), in.Context(), route, &r.rules, &r.recorder}
 	switch c.Method {
 	case raftMethod, batchMethod:
 		return c.forwardMessages()
 	case snapshotMethod:
-		return c.forwardWhole(readSnapshot)
+		return c.forwardWhole(transcript.Snapshot, readSnapshot)
 	case checkLeaderMethod:
-		return c.forwardWhole(readCheckLeader)
+		return c.forwardWhole(transcript.CheckLeader, readCheckLeader)
+	case tabletMethod:
+		c.record(transcript.Unknown, nil, passed)
 	}
 	return c.Forward(in.Context(), c.Next, c.Answer)
+}
+
+// record adds a message of this call to the record. Call it before the message goes on.
+func (c *call) record(form transcript.Form, data []byte, decided fate) {
+	c.recorder.Add(transcript.Message{Form: form, From: c.route.from, To: c.route.to, Data: data}, decided)
 }
 
 // forwardMessages passes a stream of Raft messages on. Until the receiver can be reached, it loses them and keeps the
 // stream open: a store whose new stream fails waits for 5 s, so a store that has restarted would hear nothing for so long.
 func (c *call) forwardMessages() error {
 	for {
-		first, err := c.nextPassing()
+		first, err := c.Next()
 		if err == io.EOF {
 			return c.Forward(c.ctx, oneByOne(nil), c.Answer)
 		} else if err != nil {
 			return err
 		}
 		if !isReachable(c.ctx, c.route.conn) {
-			continue
+			c.filter(first, lost)
+		} else if kept := c.filter(first, passed); len(kept) > 0 {
+			return c.Forward(c.ctx, startingWith(kept, c.nextPassing), c.Answer)
 		}
-		unsent := oneByOne([][]byte{first})
-		return c.Forward(c.ctx, func() ([]byte, error) {
-			if frame, err := unsent(); err == nil {
-				return frame, nil
-			}
-			return c.nextPassing()
-		}, c.Answer)
 	}
 }
 
@@ -88,64 +93,121 @@ func isReachable(ctx context.Context, conn *grpc.ClientConn) bool {
 func (c *call) nextPassing() ([]byte, error) {
 	for {
 		frame, err := c.Next()
-		if err != nil || c.rules.areEmpty() {
-			return frame, err
+		if err != nil {
+			return nil, err
 		}
-		if c.Method == batchMethod {
-			if kept := filterBatch(frame, c.passes); len(kept) > 0 {
-				return kept, nil
-			}
-		} else if c.passes(frame, frame) {
-			return frame, nil
+		if kept := c.filter(frame, passed); len(kept) > 0 {
+			return kept, nil
 		}
 	}
 }
 
-// passes asks the rules about one Raft message. If they hold it, `frame` is sent later.
-func (c *call) passes(raft, frame []byte) bool {
-	m, isKnown := readRaft(raft)
+// filter records the Raft messages of a frame, and returns those that no rule stops. These have the fate `usual`.
+func (c *call) filter(frame []byte, usual fate) []byte {
+	if c.Method == batchMethod {
+		return filterBatch(frame, func(raft, alone []byte) bool { return c.passes(raft, alone, usual) })
+	} else if c.passes(frame, frame, usual) {
+		return frame
+	}
+	return nil
+}
+
+// passes records one Raft message, and asks the rules about it. If they hold it, `frame` is sent later.
+func (c *call) passes(raft, frame []byte, usual fate) bool {
+	m, isKnown := message{}, false
+	if !c.rules.areEmpty() {
+		m, isKnown = readRaft(raft)
+	}
+	if !isKnown {
+		c.record(transcript.Raft, raft, usual)
+		return true
+	}
+	late := lateFrame{c.Method, c.Headers, bytes.Clone(frame)} // a copy, which does not keep its whole batch in memory
+	copied := late.data[len(frame)-len(raft):]
 	m.link = c.route.link
 	m.size = len(frame)
-	late := lateFrame{c.Method, c.Headers, bytes.Clone(frame)} // a copy, which does not keep its whole batch in memory
-	return !isKnown || c.rules.decide(m, func() { c.route.sendLate(late) }) == passed
+	m.record = func(decided fate) {
+		if decided == passed {
+			decided = usual
+		}
+		c.record(transcript.Raft, copied, decided)
+	}
+	return c.rules.decide(m, func() {
+		c.record(transcript.Raft, copied, transcript.Released)
+		c.route.sendLate(late)
+	}) == passed
 }
 
 // forwardWhole treats a whole call as one message, which `read` recognises by the first frame.
-func (c *call) forwardWhole(read func([]byte) (message, bool)) error {
-	if c.rules.areEmpty() {
-		return c.Forward(c.ctx, c.Next, c.Answer)
+func (c *call) forwardWhole(form transcript.Form, read func([]byte) (message, bool)) error {
+	first, err := c.Next()
+	if err == io.EOF {
+		return c.Forward(c.ctx, oneByOne(nil), c.Answer)
+	} else if err != nil {
+		return err
 	}
-	var frames [][]byte
-	size := 0
+	answer := c.Answer
+	if form == transcript.CheckLeader {
+		answer = func(frame []byte) error { return c.answerCheckLeader(first, frame) }
+	}
+	m, isKnown := message{}, false
+	if !c.rules.areEmpty() {
+		m, isKnown = read(first)
+	}
+	m.record = func(decided fate) { c.record(form, first, decided) }
+	if !isKnown {
+		m.record(passed)
+		return c.Forward(c.ctx, startingWith(first, c.Next), answer)
+	}
+	return c.forwardByRules(m, first, answer)
+}
+
+// forwardByRules reads the rest of a call, and then lets the rules decide.
+func (c *call) forwardByRules(m message, first []byte, answer func([]byte) error) error {
+	frames := [][]byte{first}
+	m.link = c.route.link
+	m.size = len(first)
 	for {
 		frame, err := c.Next()
 		if err == io.EOF {
 			break
 		} else if err != nil {
+			m.record(lost)
 			return err
 		}
 		frames = append(frames, frame)
-		size += len(frame)
+		m.size += len(frame)
 	}
-	if len(frames) == 0 {
-		return c.Forward(c.ctx, oneByOne(frames), c.Answer)
-	}
-	m, isKnown := read(frames[0])
-	m.link = c.route.link
-	m.size = size
 	released := make(chan struct{})
-	if isKnown {
-		switch c.rules.decide(m, func() { close(released) }) {
-		case lost:
-			return errLost
-		case held:
-			<-released
-			ctx, cancel := context.WithTimeout(context.Background(), releasedCallLimit) // the sender may be gone
-			defer cancel()
-			return c.Forward(ctx, oneByOne(frames), c.Answer)
-		}
+	switch c.rules.decide(m, func() { close(released) }) {
+	case lost:
+		return errLost
+	case held:
+		<-released
+		m.record(transcript.Released)
+		ctx, cancel := context.WithTimeout(context.Background(), releasedCallLimit) // the sender may be gone
+		defer cancel()
+		return c.Forward(ctx, oneByOne(frames), answer)
 	}
-	return c.Forward(c.ctx, oneByOne(frames), c.Answer)
+	return c.Forward(c.ctx, oneByOne(frames), answer)
+}
+
+// answerCheckLeader records an answer, and passes it on.
+func (c *call) answerCheckLeader(request, answer []byte) error {
+	c.recorder.Add(transcript.Message{
+		Form: transcript.CheckLeaderAnswer, From: c.route.to, To: c.route.from, Data: answer, Request: request,
+	}, passed)
+	return c.Answer(answer)
+}
+
+func startingWith(first []byte, next func() ([]byte, error)) func() ([]byte, error) {
+	unsent := oneByOne([][]byte{first})
+	return func() ([]byte, error) {
+		if frame, err := unsent(); err == nil {
+			return frame, nil
+		}
+		return next()
+	}
 }
 
 func oneByOne(frames [][]byte) func() ([]byte, error) {

@@ -10,17 +10,24 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"google.golang.org/grpc/encoding"
 )
 
+const endPatience = 10 * time.Second // for the last writes of the record; below ANSWER_S of the harness
+
 // An order is one packet from the harness, in JSON. The relay answers each with its number, except "connected".
 type order struct {
 	Number  int
-	Do      string // "store", "add", "look", "remove"; or "connected", which answers the relay's dial with that number
+	Do      string // see obey; "connected" answers the relay's dial with that number
 	Store   string
 	Address string
 	Rule    *rule
+
+	Path      []byte // of the record; it need not be UTF-8
+	Origin    uint64
+	SafePoint uint64 `json:"safe_point"`
 }
 
 // harness is the connection to the process that has started the relay.
@@ -92,6 +99,19 @@ func (h *harness) obey(r *relay, o order, socket *os.File) error {
 		done = r.rules.look(o.Rule.ID)
 	case "remove":
 		done = r.rules.remove(o.Rule.ID)
+	case "record":
+		r.recorder.RaiseSafePoint(o.SafePoint)
+		r.recorder.Start(string(o.Path))
+	case "origin":
+		r.recorder.SetOrigin(o.Origin)
+	case "safe-point":
+		r.recorder.RaiseSafePoint(o.SafePoint)
+	case "end-record":
+		go func() { // other orders must not wait for the disk
+			r.recorder.End(endPatience)
+			h.send(map[string]any{"number": o.Number})
+		}()
+		return nil
 	default:
 		return fmt.Errorf("no such order: %q", o.Do)
 	}

@@ -6,6 +6,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"quorumquake.invalid/client-go/transcript"
 )
 
 // A link is one direction between two stores, by their names.
@@ -17,30 +19,14 @@ type message struct {
 	regions []uint64 // only CheckLeader has several
 	names   []string // its type, then the changes of the region that its entries carry; see cluster/api/raft.py
 	size    int
+	record  func(fate) // receives the decision of the rules before it takes effect; may be nil
 }
 
 const (
 	checkLeader  = "check-leader"
 	timeoutNow   = "timeout-now"
 	transferVote = "transfer-vote"
-	other        = "other"
 )
-
-var typeNames = map[eraftpb.MessageType]string{
-	eraftpb.MessageType_MsgAppend:                 "append",
-	eraftpb.MessageType_MsgAppendResponse:         "append-response",
-	eraftpb.MessageType_MsgHeartbeat:              "heartbeat",
-	eraftpb.MessageType_MsgHeartbeatResponse:      "heartbeat-response",
-	eraftpb.MessageType_MsgRequestPreVote:         "pre-vote",
-	eraftpb.MessageType_MsgRequestPreVoteResponse: "pre-vote-response",
-	eraftpb.MessageType_MsgRequestVote:            "vote",
-	eraftpb.MessageType_MsgRequestVoteResponse:    "vote-response",
-	eraftpb.MessageType_MsgReadIndex:              "read-index",
-	eraftpb.MessageType_MsgReadIndexResp:          "read-index-response",
-	eraftpb.MessageType_MsgSnapshot:               "snapshot",
-	eraftpb.MessageType_MsgTransferLeader:         "transfer-leader",
-	eraftpb.MessageType_MsgTimeoutNow:             timeoutNow,
-}
 
 var changeNames = map[raft_cmdpb.AdminCmdType]string{
 	raft_cmdpb.AdminCmdType_Split:         "split",
@@ -82,13 +68,7 @@ func readCheckLeader(data []byte) (message, bool) {
 }
 
 func namesOf(raft *eraftpb.Message) []string {
-	name, isKnown := typeNames[raft.GetMsgType()]
-	if !isKnown {
-		return []string{other} // TiKV's own messages, such as those that wake or remove a peer
-	}
-	if name == "vote" && string(raft.Context) == "CampaignTransfer" {
-		return []string{transferVote}
-	}
+	name := transcript.TypeOf(raft)
 	names := []string{name}
 	if name != "append" {
 		return names
@@ -107,24 +87,30 @@ func namesOf(raft *eraftpb.Message) []string {
 }
 
 // filterBatch returns a BatchRaftMessage without the messages that `passes` rejects. It never encodes a message again,
-// so fields of a newer TiKV stay as they are. `passes` gets each message, and a batch of that message alone.
+// so fields of a newer TiKV stay as they are. `passes` gets each message, and a batch of that message alone. It gets
+// the rest of a broken batch as one message, which is broken too.
 func filterBatch(batch []byte, passes func(raft, alone []byte) bool) []byte {
 	const messagesField = 1
-	kept := make([]byte, 0, len(batch))
-	for len(batch) > 0 {
-		number, kind, length := protowire.ConsumeField(batch)
+	var kept []byte
+	start := 0 // of the fields that pass, and are not yet in `kept`
+	for at := 0; at < len(batch); {
+		number, kind, length := protowire.ConsumeField(batch[at:])
 		if length < 0 {
-			return append(kept, batch...)
+			passes(batch[at:], batch[at:])
+			break
 		}
-		field := batch[:length]
-		batch = batch[length:]
+		field := batch[at : at+length]
 		if number == messagesField && kind == protowire.BytesType {
 			_, _, tagLength := protowire.ConsumeTag(field)
 			if raft, _ := protowire.ConsumeBytes(field[tagLength:]); !passes(raft, field) {
-				continue
+				kept = append(kept, batch[start:at]...)
+				start = at + length
 			}
 		}
-		kept = append(kept, field...)
+		at += length
 	}
-	return kept
+	if start == 0 {
+		return batch
+	}
+	return append(kept, batch[start:]...)
 }

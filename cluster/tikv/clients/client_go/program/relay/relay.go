@@ -1,4 +1,4 @@
-// Package relay stands between the stores of a cluster, and loses or holds single Raft messages.
+// Package relay stands between the stores of a cluster, records their messages, and loses or holds single ones.
 //
 // Each store takes the relay for its HTTP proxy, so all its gRPC calls to other stores arrive here. The harness
 // (cluster/tikv/raft_relay.py) makes every socket inside the network of the sending store. So partitions and other
@@ -14,15 +14,17 @@ import (
 	"sync"
 
 	"quorumquake.invalid/client-go/forward"
+	"quorumquake.invalid/client-go/transcript"
 )
 
 // A dialer connects the sender of a link to its receiver.
 type dialer func(context.Context, link) (net.Conn, error)
 
 type relay struct {
-	rules   rules
-	dial    dialer
-	tunnels tunnels
+	rules    rules
+	recorder transcript.Recorder
+	dial     dialer
+	tunnels  tunnels
 
 	mu     sync.Mutex
 	stores map[string]string // their names, by HOST:PORT

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"quorumquake.invalid/client-go/transcript"
 )
 
 // A rule holds at most this many bytes at a time, and loses further messages.
@@ -45,12 +47,12 @@ type heldMessage struct {
 	release func()
 }
 
-type fate int
+type fate = transcript.Fate
 
 const (
-	passed fate = iota
-	lost
-	held
+	passed = transcript.Passed
+	lost   = transcript.Lost
+	held   = transcript.Held
 )
 
 // rules has the rules in force, for all links. So a trigger on one link holds the others from the same moment on.
@@ -105,6 +107,14 @@ func (r *rules) remove(id int) tally {
 func (r *rules) decide(m message, release func()) fate {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	decided := r.apply(m, release)
+	if m.record != nil {
+		m.record(decided) // under the lock, so that the release cannot come first
+	}
+	return decided
+}
+
+func (r *rules) apply(m message, release func()) fate {
 	for _, each := range r.list {
 		each.watch(m)
 	}

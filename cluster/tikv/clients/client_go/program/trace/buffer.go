@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"compress/zlib"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,13 +20,11 @@ import (
 )
 
 const (
-	blockMarker    = "\xc1qqtrace1"
-	traceFileBytes = 128 << 20
-	spareDiskBytes = 512 << 20 // stay free, because a run fails if its history finds no room
-	pageBytes      = 256 << 10
-	pageCount      = 4
-	lengthBytes    = 4 // before each entry of a page; a length of 0 ends the page
-	counterBytes   = 8
+	blockMarker  = "\xc1qqtrace1"
+	pageBytes    = 256 << 10
+	pageCount    = 4
+	lengthBytes  = 4 // before each entry of a page; a length of 0 ends the page
+	counterBytes = 8
 )
 
 // The reasons to drop an entry. Each has a counter behind the pages.
@@ -37,8 +34,6 @@ const (
 	droppedForDisk
 	dropReasons
 )
-
-var errTraceIsFull = errors.New("the trace has reached its size limit")
 
 // Buffer collects entries in a file that is mapped into memory. So an entry needs no system call, and still
 // outlives a kill of this process. A goroutine compresses each full page into the trace, and no request waits for that.
@@ -122,7 +117,7 @@ func (b *Buffer) reportFailure(reason any) {
 		note := fmt.Sprintf("A client could not record all its requests: %v.", reason)
 		block := packed.After([]byte(blockMarker))
 		block.Text("note", note)
-		if b.appendBlock(block.Encoded()) != nil {
+		if packed.AppendIfRoom(b.path, block.Encoded()) != nil {
 			fmt.Fprintln(os.Stderr, note)
 		}
 	})
@@ -182,7 +177,7 @@ func (b *Buffer) savePages() {
 			if len(chosen) == 0 {
 				continue
 			}
-			if err := b.appendBlock(blockOf(chosen, packer)); err == errTraceIsFull {
+			if err := packed.AppendIfRoom(b.path, blockOf(chosen, packer)); err == packed.ErrFileIsFull {
 				b.countDropped(droppedForSize, len(chosen))
 			} else if err != nil {
 				b.countDropped(droppedForDisk, len(chosen))
@@ -217,22 +212,4 @@ func blockOf(entries []storedEntry, packer *zlib.Writer) []byte {
 	block.Bytes("timestamps", index)
 	block.Bytes("requests", compressed.Bytes())
 	return block.Encoded()
-}
-
-// appendBlock uses one write, because other processes append too. It opens the file anew, because long runs move it.
-func (b *Buffer) appendBlock(block []byte) error {
-	file, err := os.OpenFile(b.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o666)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	if info, err := file.Stat(); err == nil && info.Size() >= traceFileBytes {
-		return errTraceIsFull
-	}
-	var disk syscall.Statfs_t
-	if syscall.Statfs(b.path, &disk) == nil && disk.Bavail*uint64(disk.Bsize) < spareDiskBytes {
-		return syscall.ENOSPC
-	}
-	_, err = file.Write(block)
-	return err
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tinylib/msgp/msgp"
+
+	"quorumquake.invalid/client-go/packed"
 )
 
 // stalledTracer returns a tracer whose pages are never saved.
@@ -112,7 +114,7 @@ func TestNoRequestWaitsForTheDiskOrExceedsTheSizeOfTheTrace(t *testing.T) {
 	for range 20_000 {
 		traceCall(trace, nil, tikvrpc.CmdGet, &kvrpcpb.GetRequest{}, nil)
 	}
-	if os.WriteFile(b.path, nil, 0o600) != nil || os.Truncate(b.path, traceFileBytes) != nil {
+	if os.WriteFile(b.path, nil, 0o600) != nil || os.Truncate(b.path, packed.FileBytes) != nil {
 		t.Fatal("cannot make a full trace")
 	}
 	close(b.full)
