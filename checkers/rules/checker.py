@@ -20,6 +20,7 @@ from quorumquake.checkers.rules.transactions import Transactions
 from quorumquake.harness.core.rules import RuleResults
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.store_message import Batch
+from quorumquake.harness.system.tuning import no_garbage_collection
 
 PART_MESSAGES: Final = 1_200_000  # a longer record is checked in parts, which limits the memory
 _UNREADABLE: Final = {  # by the kind of a command, the rules that would have to understand it
@@ -28,6 +29,7 @@ _UNREADABLE: Final = {  # by the kind of a command, the rules that would have to
 }
 
 
+@no_garbage_collection()
 def check_rules(batches: Iterable[Batch], trace: RequestTrace | None) -> RuleResults:
     """Check all rules on a record. Without a trace, the cases that need it are undecided."""
     cases = Cases()

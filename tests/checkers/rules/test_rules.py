@@ -1,0 +1,142 @@
+"""The rules of Raft and Percolator, on constructed records."""
+
+import random
+from pathlib import Path
+
+import pytest
+
+from quorumquake.checkers.rules import checker
+from quorumquake.checkers.rules.catalogue import OF_RAFT, OF_REGIONS, RULES
+from quorumquake.checkers.rules.checker import check_rules
+from quorumquake.harness.core.rules import FORGOTTEN_LOCK, RuleCount
+from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.store_message import Batch
+from quorumquake.harness.history.trace_file import Block, append_block
+from tests.support import rule_cases
+from tests.support.request_traces import write_trace
+from tests.support.rule_cases import BREAKING, NEAR, record_of
+from tests.support.wire import A, B, M, Raft, Wire
+
+
+@pytest.fixture
+def trace_of(tmp_path):
+    def write(wire):
+        if wire.requests:
+            write_trace(RunFolder(tmp_path), wire.requests, 0)
+        return RequestTrace(RunFolder(tmp_path))
+
+    return write
+
+
+def with_gaps(batches, seed):
+    """Return a record without some runs of its messages."""
+    draw = random.Random(seed)
+    total = sum(len(batch.messages) for batch in batches)
+    starts = draw.sample(range(total), draw.randint(1, 3 + total // 500))
+    dropped = {start + step for start in starts for step in range(draw.choice((1, 2, 9, total // 20)))}
+    kept, position = [], 0
+    for batch in batches:
+        kept.append(Batch([], batch.follows_gap, batch.safe_point))
+        for message in batch.messages:
+            if position in dropped:
+                kept.append(Batch([], True, batch.safe_point))
+            else:
+                kept[-1].messages.append(message)
+            position += 1
+    return kept
+
+
+def test_the_manual_has_the_sentence_of_every_rule():
+    manual = (Path(__file__).parents[3] / "docs/reference/rules.md").read_text()
+    assert [name for name, sentence in RULES.items() if f"| `{name}` | {sentence} |" not in manual] == []
+
+
+def test_every_rule_has_a_case():
+    assert set(BREAKING.values()) == {BREAKING[case] for case, _ in NEAR} == set(RULES)
+
+
+@pytest.mark.parametrize("case", BREAKING)
+def test_a_case_breaks_only_its_rule(case, trace_of):
+    wire = record_of(case)
+    [broken] = check_rules(wire.batches, trace_of(wire)).broken
+    assert (broken.rule, broken.cause, broken.count) == (BREAKING[case], "", 1)
+    assert len(broken.breaches[0].messages) >= 2
+
+
+@pytest.mark.parametrize(("case", "twist"), NEAR)
+def test_a_near_case_breaks_no_rule_whatever_the_record_lacks(case, twist, trace_of):
+    wire = record_of(case, twist)
+    trace = trace_of(wire)
+    assert check_rules(wire.batches, trace).broken == []
+    for seed in range(60):
+        assert check_rules(with_gaps(wire.batches, seed), trace).broken == [], seed
+
+
+def test_the_forgotten_lock_has_its_messages_in_order():
+    raft = Raft(Wire())
+    raft.prewrite(A, 10)
+    raft.roll_back(A, 8)
+    raft.prewrite(A, 10, min_commit_ts=12)
+    raft.announce(20)
+    raft.split(2, M).commit(A, 10, 15)
+    [broken] = check_rules(raft.wire.batches, None).broken
+    [breach] = broken.breaches
+    assert (broken.cause, breach.region, bytes.fromhex(breach.key), breach.start_ts) == (FORGOTTEN_LOCK, 2, b"qq/a", 10)
+    assert [line.text.partition(": ")[2] for line in breach.messages] == [
+        "entry 7 of term 6: on 'qq/a', writes a lock of 10 (put)",
+        "entry 8 of term 6: on 'qq/a', writes a protected rollback of 8",
+        "check-leader of peer 1, term 6, safe timestamp 20 at index 9",
+        "entry 7 of term 6: on 'qq/a', commits a put of 10 at 15 and removes the lock",
+    ]
+
+
+@pytest.mark.parametrize(("order", "key"), [("lrs", B), ("rls", A), ("lsrs", A)])
+def test_a_rollback_that_is_not_the_cause_hides_no_breach(order, key):
+    raft = Raft(Wire())
+    steps = {"l": lambda: raft.prewrite(A, 10), "r": lambda: raft.roll_back(key, 8), "s": lambda: raft.announce(20)}
+    for step in order:
+        steps[step]()
+    raft.commit(A, 10, 15)
+    assert [(each.rule, each.cause) for each in check_rules(raft.wire.batches, None).broken] == [("safe-ts", "")]
+
+
+@pytest.mark.parametrize("case", [rule_cases.async_commit_below_a_read, rule_cases.read_index_below_what_a_client_knew])
+def test_without_the_trace_its_cases_are_undecided(case):
+    results = check_rules(record_of(case).batches, None)
+    assert results.counts[BREAKING[case]] == RuleCount(checked=0, undecided=1)
+
+
+def test_a_trace_with_gaps_may_lack_the_first_prewrite(tmp_path, trace_of):
+    wire = record_of(rule_cases.async_commit_below_a_read)
+    trace_of(wire)
+    append_block(RunFolder(tmp_path).requests, Block(dropped={"disk": 1}))
+    results = check_rules(wire.batches, RequestTrace(RunFolder(tmp_path)))
+    assert results.counts["commit-above-reads"] == RuleCount(checked=0, undecided=1)
+
+
+@pytest.mark.parametrize(("kind", "checked"), [("unknown", OF_RAFT), ("unknown-record", OF_RAFT | OF_REGIONS)])
+def test_an_unknown_format_leaves_rules_out_by_name(kind, checked):
+    raft = Raft(Wire())
+    raft.prewrite(A, 10)
+    raft.apply(kind)
+    raft.prewrite(A, 20)
+    rule_cases.second_leader(raft, "")
+    results = check_rules(raft.wire.batches, None)
+    assert (set(results.counts), set(results.left_out)) == (set(checked), set(RULES) - set(checked))
+    assert [each.rule for each in results.broken] == ["one-leader"]
+
+
+def test_a_long_record_is_checked_in_parts(monkeypatch):
+    monkeypatch.setattr(checker, "PART_MESSAGES", 5)
+    raft = Raft(Wire())
+    raft.send("read-index", 3, 1, read_id=b"r")
+    rule_cases.second_vote(raft, "")
+    raft.wire.batches.append(Batch([]))
+    rule_cases.read_index_below_a_commit(raft, "")  # its first request is in the first part
+    rule_cases.unprotected_rollback(raft, "")
+    raft.snapshot()
+    results = check_rules(raft.wire.batches, None)
+    assert [each.rule for each in results.broken] == ["one-vote", "rollback-protected"]
+    assert results.messages == sum(len(batch.messages) for batch in raft.wire.batches)
+    assert "2 parts" in results.gaps[0]
