@@ -328,6 +328,8 @@ _OF_CLUSTER: Final = {
         "A server crashed, although it must survive all faults of this run."),
     "unreadable-data": Description("servers", "Server cannot start from its data",
         "After a fault of its disk was healed, a server gave up each start because of its own files."),
+    "broken-rule": Description("rules", "Broken rule",
+        "The messages between the stores break a rule of Raft or of transactions, whether or not a client saw harm."),
     "upgrade-failed": Description("upgrade", "Upgrade failed",
         "A node panics whenever it starts with the new release."),
     "slow-recovery": Description("recovery", "Slow recovery", "The cluster needed too long after the last fault."),

@@ -28,6 +28,8 @@ def accept(results: Results, entries: Sequence[KnownAnomaly], shipped: Collectio
         return results
     found = _Matches(entries, shipped)
     verdicts = [_without_known(verdict, results.asked, found) for verdict in results.verdicts]
+    for anomaly in results.only_reported():
+        found.add(anomaly)
     valid = merge(verdicts)
     if results.stage != "judged" and valid is True:
         valid = "unknown"
@@ -114,6 +116,6 @@ def first_of_each(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
     first = []
     for anomaly in anomalies:
         seen[anomaly.name] += 1
-        if seen[anomaly.name] <= SHOWN_OF_EACH:
+        if seen[anomaly.name] <= SHOWN_OF_EACH or anomaly.rule:
             first.append(anomaly)
     return first

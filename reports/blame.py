@@ -14,6 +14,13 @@ def _gaps(results: Results) -> list[str] | None:
     return next((verdict.assumed for verdict in results.verdicts if verdict.checker == TAP), None)
 
 
+def _may_be_of_library(results: Results) -> bool:
+    """Return whether TiKV is accused only of broken rules that a client library can also break."""
+    doubtful = {each.label for each in results.broken_rules() if each.may_be_of_library}
+    accused = {each.rule for verdict in filter(blames_cluster, results.verdicts) for each in verdict.anomalies}
+    return bool(accused) and accused <= doubtful
+
+
 def culprit_words(results: Results) -> str:
     """Return the end of the headline of an invalid verdict, such as ``; TiKV is to blame``."""
     gaps = _gaps(results)
@@ -21,7 +28,7 @@ def culprit_words(results: Results) -> str:
         return ""
     if not any(map(blames_cluster, results.verdicts)):
         return "; the client is to blame"
-    return "; origin undecided" if gaps else "; TiKV is to blame"
+    return "; origin undecided" if gaps or _may_be_of_library(results) else "; TiKV is to blame"
 
 
 def origin_words(results: Results) -> str:
@@ -45,6 +52,6 @@ def _tap_words(results: Results) -> str:
     if gaps:
         doubt = " So the origin of an anomaly in the data is undecided: it may be TiKV or the library."
         return f" {upper_first(printable(gaps[0], 300))}.{doubt if results.anomalies() else ''}"
-    if any(map(blames_cluster, results.verdicts)):
+    if any(map(blames_cluster, results.verdicts)) and not _may_be_of_library(results):
         return " The tap saw no mistake of the library that can explain the anomaly of TiKV."
     return ""

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
+from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import printable
 from quorumquake.reports.terminal import Page
 
@@ -57,6 +58,8 @@ class ListedFinding(NamedTuple):
         name, signature, _ = self.finding.key
         if name in (FAILED, UNKNOWN):
             return self.finding.summary
+        if name == BROKEN_RULE:
+            return f"broken rule {signature}"
         if name not in CRASHES or not signature:
             return signature or name
         placed = _PLACE.fullmatch(signature)

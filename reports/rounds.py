@@ -9,6 +9,7 @@ import msgspec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
@@ -26,7 +27,7 @@ class SharedTrait(msgspec.Struct, frozen=True):
 
 
 class RoundsFinding(msgspec.Struct, frozen=True):
-    """An anomaly, an error or a reason for an unknown verdict, with the rounds that had it.
+    """An anomaly, a broken rule, an error or a reason for an unknown verdict, with the rounds that had it.
 
     Attributes:
         name: the name of the anomaly, or ``failed`` or ``unknown``.
@@ -39,6 +40,8 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         signature: distinguishes it from other findings with the same name.
         folder: the folder with the evidence of the explained round or program; empty if there is none.
         recognised: the bug of docs/findings.md that it matches or resembles.
+        compared: the number of valid rounds that could have had it, and did not.
+        harm: for a new broken rule, a sentence on whether the search has shown its harm.
     """
 
     name: str
@@ -53,11 +56,15 @@ class RoundsFinding(msgspec.Struct, frozen=True):
     signature: str
     folder: str
     recognised: Recognition | None
+    compared: int = 0
+    harm: str = ""
 
     def listed(self) -> ListedFinding:
         """Return it as an entry of the list of findings."""
         program = self.scenario if self.scenario.endswith(".json") else ""
-        finding = Finding(self.name, self.signature, self.summary, program, recognised=self.recognised)
+        text = f"{self.summary} {self.harm}".rstrip()
+        only_reported = self.name == BROKEN_RULE and self.code == ExitCode.VALID
+        finding = Finding(self.name, self.signature, text, program, (), self.recognised, only_reported)
         return ListedFinding(finding, self.code, f"in {count(len(self.rounds), 'round')}", self.repeat, self.folder)
 
 
@@ -73,6 +80,9 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         faults: the number of verified faults, by kind and trigger.
         untested: the nemeses to draw from that had no verified fault in any round with a verdict.
         interrupted: whether a signal ended the search.
+        recorded_rounds: how many rounds have recorded the messages between their stores.
+        messages: the number of these messages.
+        rule_checks: how many cases of the rules they have decided.
     """
 
     folder: str
@@ -89,6 +99,14 @@ class RoundsSummary(msgspec.Struct, frozen=True):
     findings: list[RoundsFinding]
     known: list[KnownEntry]
     interrupted: bool
+    recorded_rounds: int = 0
+    messages: int = 0
+    rule_checks: int = 0
+
+
+def round_numbers(numbers: list[int]) -> str:
+    """Return ``round 3`` or ``rounds 3 and 5``."""
+    return f"{'round' if len(numbers) == 1 else 'rounds'} {listed([str(number) for number in numbers])}"
 
 
 def rounds_overview(summary: RoundsSummary) -> SearchOverview:
@@ -103,10 +121,18 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
         facts["faults"] = ", ".join(f"{times:,} {kind}" for kind, times in summary.faults.items()) or "none"
         events = [f"{times:,} {row}" for row, times in summary.reached.items()]
         facts["reached"] = ", ".join([count(summary.states, "state"), *events])
+        facts["rules"] = _rule_totals(summary)
     if summary.untested:
         facts["untested"] = ", ".join(summary.untested)
     known = [_totals(each) for each in summary.known]
     return SearchOverview(summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known)
+
+
+def _rule_totals(summary: RoundsSummary) -> str:
+    if not summary.messages:
+        return "none checked, because no round has recorded messages; see --record-messages"
+    checks = f"{count(summary.rule_checks, 'check')} of {count(summary.messages, 'message')}"
+    return f"{checks}, in {count(summary.recorded_rounds, 'round')}"
 
 
 def _accepted(known: KnownEntry) -> ListedFinding:
@@ -127,7 +153,7 @@ def rounds_text(summary: RoundsSummary) -> str:
     add_finding_lines(page, overview.findings)
     for finding in sorted(summary.findings, key=lambda each: each.listed().rank):
         page.blank()
-        _add_finding(page, finding, summary.verdicts.get("valid", 0))
+        _add_finding(page, finding)
     page.blank()
     for entry in summary.known:
         if entry.covers:
@@ -140,16 +166,16 @@ def rounds_text(summary: RoundsSummary) -> str:
     return page.text().rstrip("\n")
 
 
-def _add_finding(page: Page, finding: RoundsFinding, valid_rounds: int) -> None:
-    numbers = listed([str(number) for number in finding.rounds])
-    page.add(f"{finding.name}, in {'round' if len(finding.rounds) == 1 else 'rounds'} {numbers}")
+def _add_finding(page: Page, finding: RoundsFinding) -> None:
+    page.add(f"{finding.name}, in {round_numbers(finding.rounds)}")
     page.add(finding.summary, indent=2)
+    page.add(finding.harm, indent=2)
     if finding.recognised:
         page.add(finding.recognised.sentence, indent=2)
     if finding.shared:
         page.add("All these rounds had this, which is unlikely by chance:", indent=2)
         for each in finding.shared:
-            page.add(f"{each.trait} (in {each.valid_rounds} of {count(valid_rounds, 'valid round')})", indent=4)
+            page.add(f"{each.trait} (in {each.valid_rounds} of {count(finding.compared, 'valid round')})", indent=4)
     if finding.repeat:
         page.verbatim("  repeat", finding.repeat)
     if finding.report:

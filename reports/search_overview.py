@@ -38,8 +38,9 @@ class SearchOverview(NamedTuple):
         """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
         outcomes: dict[str, RunOutcome] = {}
         for each in new_first(self.findings):
+            counts = not each.is_accepted and not each.finding.only_reported
             # A search may pass with a few unknown trials.
-            if not each.is_accepted and (each.code != ExitCode.UNKNOWN or self.code == ExitCode.UNKNOWN):
+            if counts and (each.code != ExitCode.UNKNOWN or self.code == ExitCode.UNKNOWN):
                 name = printable(each.title, 200) + (f" (known: {each.finding.match})" if each.finding.match else "")
                 label = each.finding.recognised.sentence if each.finding.recognised else ""
                 text = " ".join(filter(None, (label, each.finding.summary)))

@@ -43,6 +43,7 @@ from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_word
 from quorumquake.reports.leading import leading, with_leading_first
 from quorumquake.reports.model_table import as_text, boundary, boundary_words, promised, read_levels, sql_levels
 from quorumquake.reports.reach import missed_line, reach_lines
+from quorumquake.reports.rules import rule_heading, rule_remarks, rule_sentence, rule_totals
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.story.model import Story
 from quorumquake.reports.story.summary import beside_story, leads, story_entries
@@ -172,6 +173,7 @@ def run_text(
     _add_story(page, story)
     _add_anomalies(page, results, "the report explains" if report else "", has_story=leads(story, results))
     page.blank()
+    _add_broken_rules(page, results)
     _add_known(page, results)
     if results.exceeds_assumptions:
         page.add("The faults exceeded what the system promises to survive: an anomaly is expected and shows no defect.")
@@ -187,8 +189,7 @@ def run_text(
     for name, words in filter(itemgetter(1), (("requests", request_counts(results)), ("modes", modes_used(results)))):
         page.entry(name, words)
     _add_availability(page, seen, leaders)
-    for number, words in enumerate(reach_lines(results)):
-        page.entry("" if number else "reached", words)
+    _add_reach(page, results)
     _add_exits(page, results)
     _add_client(page, results)
     _add_checkers(page, results)
@@ -200,6 +201,14 @@ def run_text(
     if run:
         _add_run_folder(page, run, replay_options)
     return page.text()
+
+
+def _add_reach(page: Page, results: Results) -> None:
+    """Add what the servers did, and how much of it the rules have checked."""
+    for number, words in enumerate(reach_lines(results)):
+        page.entry("" if number else "reached", words)
+    if results.rules:
+        page.entry("rules", rule_totals(results.rules))
 
 
 def _add_run_folder(page: Page, run: Path, replay_options: Sequence[str]) -> None:
@@ -269,7 +278,7 @@ def _add_anomalies(page: Page, results: Results, elsewhere: str, *, has_story: b
     With ``has_story``, a story above has introduced that anomaly, and has named the faults that matter.
     """
     found = results.anomalies()
-    if not found:
+    if all(each.rule for each in found):  # broken rules have their own entries
         return
     page.blank()
     first = leading_anomaly(results)
@@ -320,6 +329,18 @@ def _add_explanation(page: Page, anomaly: Anomaly) -> None:
     if len(anomaly.cycle) > _EDGES:
         page.add(f"and {count(len(anomaly.cycle) - _EDGES, 'more edge')}", indent=4)
     page.add(printable(conclusion, _TEXT), indent=2)
+
+
+def _add_broken_rules(page: Page, results: Results) -> None:
+    """Add the first breach of each broken rule with its messages, unless the rule is accepted."""
+    accepted = {each.rule for each in results.accepted()}
+    for broken in (each for each in results.broken_rules() if each.label not in accepted):
+        first = broken.breaches[0]
+        page.entry("rule", f"{rule_heading(broken)}. {rule_sentence(broken)}")
+        page.add(printable(" ".join([first.explanation, *rule_remarks(broken)]), _TEXT), indent=_MARGIN)
+        if first.messages:
+            page.table([(instant(each.time_ns).rjust(_MARGIN - 3), each.text) for each in first.messages])
+        page.blank()
 
 
 def _add_known(page: Page, results: Results) -> None:

@@ -30,6 +30,7 @@ from quorumquake.harness.history.server_exits import ServerExit, equal_failures
 from quorumquake.reports.blame import culprit_words, origin_words
 from quorumquake.reports.known import known_labels, recognition_words
 from quorumquake.reports.leading import leading
+from quorumquake.reports.rules import reported_words
 from quorumquake.reports.statistics import Overview
 
 _NAME: Final = 60  # characters of a name from outside
@@ -168,7 +169,7 @@ def tested_cluster(cluster: str) -> str:
 def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> str:
     """Explain the verdict in a sentence or two. With ``names_faults``, a valid or unknown one counts the faults."""
     words = _outcome_words(results, seen, names_faults=names_faults)
-    return words + origin_words(results) + recognition_words(results)
+    return words + origin_words(results) + recognition_words(results) + reported_words(results)
 
 
 def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> str:
@@ -186,7 +187,8 @@ def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> s
         measured = "".join(
             f" {upper_first(verdict.details[MEASURED])}." for verdict in results.verdicts if MEASURED in verdict.details
         )
-        passed = "No other anomaly was found." if known_labels(results.known) else "Every check passed."
+        passed = "Every check of the history passed." if results.broken_rules() else "Every check passed."
+        passed = "No other anomaly was found." if known_labels(results.known) else passed
         return f"{passed}{measured} {done}.{ignored}{_never_verified_words(results)}"
     reasons = _reasons(results)
     if excused := [each.checker for each in results.verdicts if each.note.endswith(EXCUSED)]:

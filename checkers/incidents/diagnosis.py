@@ -244,7 +244,8 @@ def _counting(results: Results) -> Sequence[int]:
         for at, (verdict, anomaly) in enumerate(found)
         if verdict.models and anomaly.rules_out and set(results.asked).isdisjoint(anomaly.rules_out)
     }
-    return [at for at in range(len(found)) if at not in allowed] or range(len(found))
+    seen = [at for at, (_, anomaly) in enumerate(found) if not anomaly.rule]  # no client sees a broken rule
+    return [at for at in seen if at not in allowed] or seen
 
 
 def _kind_of(name: str, history_kind: str) -> str:

@@ -16,6 +16,7 @@ from quorumquake.checkers.register.raw import DENIED_SWAP, FOUND, READS
 from quorumquake.checkers.shipped.catalogue import ShippedFinding, shipped_findings
 from quorumquake.harness.core.known import Recognition, contains
 from quorumquake.harness.core.op import ATTEMPTS, CLIENT_SAID, COMMIT_DEADLINE_US, FAIL, OK, Op, transactions_in
+from quorumquake.harness.core.rules import FORGOTTEN_LOCK
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
@@ -144,7 +145,13 @@ def _was_refused_in_retry(call: Op, end: Op) -> bool:
     return FOUND in notes and any(notes.get(ATTEMPTS, ())) and notes[FOUND] != call.value[0][1][0]
 
 
+def _forgot_lock(anomaly: Anomaly, _: RunRecord) -> bool:
+    """Return whether the record of messages proves that a rollback let the safe timestamp pass another lock."""
+    return anomaly.rule == f"safe-ts ({FORGOTTEN_LOCK})"
+
+
 _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
+    FORGOTTEN_LOCK: _forgot_lock,
     "pd-manifest-lost": _lost_manifest_with_power,
     "pipelined-false-failure": _denied_pipelined_commit_at_deadline,
     "repeated-raw-write": _resent_raw_write,

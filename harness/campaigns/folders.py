@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorumquake.harness.campaigns.fuzz.tally import read_result
-from quorumquake.harness.campaigns.rounds.summary import code_of_rounds, summarise_search
+from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.simulated.tally import SimulatedTally
 from quorumquake.harness.campaigns.tally import FUZZ_RESULT, PROGRAMS, RUNS_IN_MEMORY, kind_of_search, read_tally
@@ -36,7 +36,7 @@ def _overview(folder: Path) -> SearchOverview:
         simulated.locate(folder)
         return search_overview(simulated.summary, simulated.code)
     tally = read_tally(folder, RoundsTally)
-    return rounds_overview(summarise_search(folder, tally, code_of_rounds(tally.rounds)))
+    return rounds_overview(summarise_search(folder, tally, code_of_search(tally)))
 
 
 def write_search_report(folder: Path) -> Path:
@@ -88,5 +88,5 @@ def _drafted(listed: ListedFinding) -> str:
         return draft_entry(finding.name, general_text(Anomaly(finding.name, [], as_in_a_run(finding.summary))))
     if finding.program:
         return draft_entry(finding.name, finding.signature)
-    is_anomaly = listed.code == ExitCode.ANOMALY
+    is_anomaly = listed.code == ExitCode.ANOMALY or finding.only_reported
     return draft_entry(finding.name, general_text(Anomaly(finding.name, [], finding.summary))) if is_anomaly else ""

@@ -17,6 +17,7 @@ import msgspec
 from quorumquake.checkers.run.reads import READ_MEASURES
 from quorumquake.harness.campaigns.batch import announce_notes, publish, run_all
 from quorumquake.harness.campaigns.processes import processes
+from quorumquake.harness.config.command_options import OF_RULES
 from quorumquake.harness.config.given_options import read_options, with_typed
 from quorumquake.harness.config.option_types import DURATION, SEEDS
 from quorumquake.harness.config.options import ACCESS, CLIENT, KNOWN, RUN, SERVERS, RunSpec
@@ -213,7 +214,7 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
     common = read_options(gate.options, RUN | SERVERS)
     if gate.known:
         common |= read_options({"known": gate.known}, KNOWN)
-    of_runs = ("out", "known", "only-new", "hosts", "trace-url", "deep", "no-keep-data", *ACCESS, *CLIENT)
+    of_runs = ("out", "known", "only-new", "hosts", "trace-url", "deep", "no-keep-data", *OF_RULES, *ACCESS, *CLIENT)
     common = with_typed(common, {name: typed[name] for name in of_runs if name in typed})
     clusters = [{"version": version} for version in gate.versions] or [{}]
     if gate.upgrade:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from msgspec.structs import replace
+
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, FAILED, SIGNATURE, UNKNOWN, Finding, crash_signature
@@ -29,6 +31,8 @@ def sort_of(anomaly: Anomaly) -> str:
     """
     if anomaly.name in CRASHES:
         return f"{anomaly.name} {crash_signature(anomaly.explanation)}".rstrip()
+    if anomaly.rule:
+        return f"{anomaly.name} {anomaly.rule}"
     checkers = ANOMALIES[anomaly.name].checkers if anomaly.name in ANOMALIES else ""
     if checkers == "change-feed":
         return "a wrong change feed"
@@ -36,9 +40,11 @@ def sort_of(anomaly: Anomaly) -> str:
 
 
 def anomalies_by_sort(results: Results) -> dict[str, Anomaly]:
-    """Return the leading anomaly of each sort. Those that make the run invalid come first, and accepted ones last."""
+    """Return the leading anomaly of each sort. Those that make the run invalid come first, and known ones last."""
     found: dict[str, Anomaly] = {}
-    for anomaly in [*_proved(results), *leading_first(results), *results.accepted()]:
+    new_rules = [each for each in results.only_reported() if not each.recognised]
+    known = [*results.accepted(), *results.only_reported()]
+    for anomaly in [*_proved(results), *leading_first(results), *new_rules, *known]:
         found.setdefault(sort_of(anomaly), anomaly)
     return found
 
@@ -61,10 +67,15 @@ def findings_of(results: Results) -> list[Finding]:
     return [_unexplained(results)]
 
 
+def reported_findings(results: Results) -> list[Finding]:
+    """Return a finding for each broken rule that neither fails the run nor is accepted."""
+    return [replace(finding_of(each), only_reported=True) for each in results.only_reported()]
+
+
 def finding_of(anomaly: Anomaly) -> Finding:
     """Return the finding that this anomaly leads."""
     text = " ".join(anomaly.explanation.removeprefix(f"{anomaly.name}: ").split())
-    signature = crash_signature(text) if anomaly.name in CRASHES else ""
+    signature = crash_signature(text) if anomaly.name in CRASHES else anomaly.rule or ""
     summary = printable(_BACKTRACE.sub("", text), _SUMMARY)
     return Finding(anomaly.name, signature, summary, recognised=anomaly.recognised or None)
 

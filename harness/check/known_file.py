@@ -15,6 +15,7 @@ from quorumquake.checkers.run.server_exits import CRASH, UNREADABLE
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import UsageError, require_names, similar_name, unknown_name
 from quorumquake.harness.core.known import KnownAnomaly, contains, without_numbers
+from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.wording import describe_anomaly, split_explanation
@@ -98,6 +99,7 @@ def draft_entries(results: Results) -> str:
     for verdict in results.verdicts:
         for anomaly in verdict.anomalies if verdict.valid is not True else ():
             entries[anomaly.name, general_text(anomaly)] = verdict.rest is True
+    entries |= {(each.name, general_text(each)): True for each in results.only_reported()}
     return "\n".join(draft_entry(name, text, finds_all=finds_all) for (name, text), finds_all in entries.items())
 
 
@@ -118,6 +120,8 @@ def general_text(anomaly: Anomaly) -> str:
 
     It is empty for a crash whose reason is not known: the text would cover every other crash.
     """
+    if anomaly.name == BROKEN_RULE:  # its first sentence has the rule and the cause
+        return split_explanation(anomaly)[0].partition(". ")[0]
     if anomaly.name not in _ANY_EXIT:
         return _generalised(split_explanation(anomaly)[0].removeprefix(f"In epoch {anomaly.epoch}, "))
     line = _LOG_LINE.search(anomaly.explanation)

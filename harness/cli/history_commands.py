@@ -164,6 +164,8 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _CheckMessag
     path = Path(target)
     if not path.exists():
         raise UsageError(f"there is no run or history at {target}")
+    if options.broken_rules == "fail" and (EpochFolder.at(path) or not in_run_folder(path)):
+        raise UsageError(f"--broken-rules fail needs the folder of a whole run, and {target} is none")
     if in_run_folder(path) or EpochFolder.at(path):
         return _outcome_of_run(target, options, report)
     keep_freed_memory()
@@ -203,7 +205,9 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
     folder = RunFolder.open(Path(target))
     announce_run(folder, options)
     before = read_results(folder)
-    results, history = check_again(folder, options, before.interrupted, report, known, only_new=options.only_new)
+    results, history = check_again(
+        folder, options, before.interrupted, report, known, only_new=options.only_new, broken_rules=options.broken_rules
+    )
     results.failure = before.failure  # the history does not show it
     error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP, NOT_UNDONE)) else ""
     if error:  # the run was incomplete, so even a valid history must not give exit code 0

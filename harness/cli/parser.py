@@ -24,6 +24,7 @@ from quorumquake.harness.config.command_options import (
     GUARANTEES,
     HISTORY,
     ISOLATION,
+    OF_RULES,
     OF_TABLES,
     ONLY_FOR_REAL_RUNS,
     ONLY_IN_ROUNDS,
@@ -225,7 +226,17 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
 
 @cli.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@takes({name: RUN[name] for name in ("deep", "only-new")}, CLIENT, ACCESS, HOSTS, KNOWN, OUT, KEPT_DATA, TRACES, OUTPUT)
+@takes(
+    {name: RUN[name] for name in ("deep", "only-new", *OF_RULES)},
+    CLIENT,
+    ACCESS,
+    HOSTS,
+    KNOWN,
+    OUT,
+    KEPT_DATA,
+    TRACES,
+    OUTPUT,
+)
 @_JUNIT
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Run everything that a release must pass.

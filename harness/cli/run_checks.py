@@ -39,6 +39,7 @@ def check_again(
     known: Sequence[KnownAnomaly] | None = None,
     *,
     only_new: bool = False,
+    broken_rules: str | None = None,
 ) -> tuple[Results, History]:
     """Check a stored run. For a long run, save the outcome of each epoch and print the progress.
 
@@ -49,6 +50,7 @@ def check_again(
         report: receives intermediate results.
         known: the anomalies that the user accepts; None keeps the run's own list.
         only_new: whether the user accepts the shipped findings, even if the run did not.
+        broken_rules: replaces the run's ``--broken-rules``.
     """
     next_line = time.monotonic() + _PROGRESS_S
 
@@ -62,7 +64,7 @@ def check_again(
 
     models = options.model if options else ()
     deadline = search_deadline(options) if options else math.inf
-    check = check_of(read_spec(folder), models, deadline, known, only_new=only_new)
+    check = check_of(read_spec(folder), models, deadline, known, only_new=only_new, broken_rules=broken_rules)
     return check_run(check, folder, interrupted=interrupted, report=report, on_epoch=on_epoch)
 
 

@@ -68,6 +68,9 @@ class CheckOptions(HistoryOptions, Output):
     )
     known: str | None = option(None, FILE, "TOML file with accepted anomalies. [default: those of the run]")
     only_new: bool = option(False, FLAG, "Accept the bugs that quorumquake has found before, even if the run did not.")
+    broken_rules: str | None = option(
+        None, choice("report", "fail"), "Whether a broken rule of TiKV fails a run. [default: as in the run]"
+    )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -140,10 +143,16 @@ class DriverTestOptions(Output):
 GUARANTEES: Final = options_of(GuaranteeOptions)
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
+OF_RULES: Final = {name: RUN[name] for name in ("record-messages", "broken-rules")}
 # The options of a run that `explore` takes only in Docker, and all that a user can fix for the rounds there.
-ONLY_IN_ROUNDS: Final = {
-    name: RUN[name] for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data")
-} | SERVERS
+ONLY_IN_ROUNDS: Final = (
+    {
+        name: RUN[name]
+        for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data")
+    }
+    | OF_RULES
+    | SERVERS
+)
 FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
     name: RUN[name]
     for name in ("nemesis", "locks", "commit", "read-from", "staleness", "change-feed", "concurrency", "workload-opt")

@@ -273,6 +273,12 @@ class RunOptions:
         needs=DOCKER,
         off=False,
     )
+    broken_rules: str | None = check_option(
+        None,
+        choice("report", "fail"),
+        "Whether a broken rule in the messages between the stores fails the run. [default: report]",
+        off=None,
+    )
     client_anomalies: str = check_option(
         "unknown",
         choice("unknown", "fail", "ignore"),

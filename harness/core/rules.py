@@ -9,6 +9,8 @@ import msgspec
 from quorumquake.harness.core.known import Recognition
 
 FORGOTTEN_LOCK: Final = "forgotten-lock"
+BROKEN_RULE: Final = "broken-rule"  # the name of its anomaly and of its finding
+RULE_CHECKER: Final = "rules"
 
 
 class Sighting(msgspec.Struct, frozen=True):
@@ -45,6 +47,8 @@ class BrokenRule(msgspec.Struct, frozen=True):
         cause: ``FORGOTTEN_LOCK`` if the record proves that cause; otherwise empty.
         count: the number of breaches. ``breaches`` has the first 50, and at least one.
         recognised: the shipped finding with this cause.
+        may_be_of_library: whether the run's client library, instead of TiKV, can have broken the rule.
+        exceeds_assumptions: whether the run had faults that TiKV does not promise to survive.
     """
 
     rule: str
@@ -52,6 +56,26 @@ class BrokenRule(msgspec.Struct, frozen=True):
     count: int
     breaches: list[Breach]
     recognised: Recognition | None = None
+    may_be_of_library: bool = False
+    exceeds_assumptions: bool = False
+
+    def __post_init__(self) -> None:
+        """Refuse damaged results."""
+        if not self.breaches:
+            raise ValueError("a broken rule needs a breach")
+
+    @property
+    def label(self) -> str:
+        """The rule and the cause: ``safe-ts (forgotten-lock)``. Findings with the same label are one."""
+        return f"{self.rule} ({self.cause})" if self.cause else self.rule
+
+    def doubts(self) -> list[str]:
+        """Return a sentence for each reason why this may be no defect of TiKV."""
+        reasons = {
+            "The faults exceeded what TiKV promises to survive, so this may be no defect.": self.exceeds_assumptions,
+            "This can also be a mistake of the client library.": self.may_be_of_library,
+        }
+        return [sentence for sentence, applies in reasons.items() if applies]
 
 
 class RuleCount(msgspec.Struct):
@@ -77,3 +101,8 @@ class RuleResults(msgspec.Struct):
     broken: list[BrokenRule] = []
     left_out: dict[str, str] = {}
     gaps: list[str] = []
+
+    @property
+    def checked(self) -> int:
+        """The number of decided cases of all rules."""
+        return sum(each.checked for each in self.counts.values())

@@ -11,6 +11,7 @@ import msgspec
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.reach import Reach
+from quorumquake.harness.core.rules import BROKEN_RULE, BrokenRule, RuleResults
 
 Validity = bool | Literal["unknown"]
 
@@ -57,6 +58,7 @@ class Anomaly(msgspec.Struct, frozen=True):
         requests: a sentence for each of the first ``ops`` whose requests had faults; unset if there is none.
         lines: the last lines of a driver that failed; otherwise unset.
         recognition: ``recognised`` as it is stored: unset instead of None, so that JSON omits it.
+        rule: the ``label`` of a broken rule; unset for other anomalies.
     """
 
     name: str
@@ -71,6 +73,22 @@ class Anomaly(msgspec.Struct, frozen=True):
     requests: list[str] | msgspec.UnsetType = msgspec.UNSET
     lines: list[str] | msgspec.UnsetType = msgspec.UNSET
     recognition: Recognition | msgspec.UnsetType = msgspec.field(default=msgspec.UNSET, name="recognised")
+    rule: str | msgspec.UnsetType = msgspec.UNSET
+
+    @staticmethod
+    def of_rule(broken: BrokenRule) -> Anomaly:
+        """Return one anomaly for all breaches of a rule that have the same cause. It rules out no model."""
+        first = broken.breaches[0]
+        sentences = [f"{BROKEN_RULE}: the rule {broken.label} was broken.", first.explanation, *broken.doubts()]
+        return Anomaly(
+            BROKEN_RULE,
+            [],
+            " ".join(sentences),
+            start_ns=min(each.time_ns for each in (first, *first.messages)),
+            end_ns=first.time_ns,
+            recognition=broken.recognised or msgspec.UNSET,
+            rule=broken.label,
+        )
 
     @property
     def recognised(self) -> Recognition | None:
@@ -226,6 +244,7 @@ class Results(msgspec.Struct):
         incidents: what happened, the most important first. There are none unless ``valid`` is False.
         reach: what the servers did during a run; unset if the cluster cannot say.
         left_out: the nemeses of ``all`` for which the run had no time; unset if there are none.
+        rules: the check of the messages between the stores; unset if the run has no record of them.
     """
 
     schema_version: int = 1
@@ -250,6 +269,7 @@ class Results(msgspec.Struct):
     incidents: list[Incident] = []
     reach: Reach | msgspec.UnsetType = msgspec.UNSET
     left_out: list[str] | msgspec.UnsetType = msgspec.UNSET
+    rules: RuleResults | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts, beginning with the invalid verdicts."""
@@ -263,6 +283,19 @@ class Results(msgspec.Struct):
     def accepted(self) -> list[Anomaly]:
         """Return the anomalies that do not count, because they are known."""
         return [anomaly for entry in self.known for anomaly in entry.anomalies]
+
+    def broken_rules(self) -> list[BrokenRule]:
+        """Return all broken rules, whether or not they fail the run."""
+        return self.rules.broken if self.rules else []
+
+    def broken_rule_of(self, anomaly: Anomaly) -> BrokenRule | None:
+        """Return the broken rule for which an anomaly stands; None for any other anomaly."""
+        return next((each for each in self.broken_rules() if each.label == anomaly.rule), None)
+
+    def only_reported(self) -> list[Anomaly]:
+        """Return an anomaly for each broken rule that is neither in a verdict nor accepted."""
+        judged = {each.rule for each in (*self.anomalies(), *self.accepted())}
+        return [Anomaly.of_rule(each) for each in self.broken_rules() if each.label not in judged]
 
     def assumptions(self) -> list[str]:
         """Return what a valid verdict rests on, or leaves unchecked, as phrases. Other verdicts have none."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from quorumquake.harness.feature import Feature
+from quorumquake.harness.features.broken_rules import BrokenRules
 from quorumquake.harness.features.change_feed.feature import FeedWatch
 from quorumquake.harness.features.client_library import ClientLibrary
 from quorumquake.harness.features.database import Database
@@ -61,5 +62,6 @@ FEATURES: list[type[Feature]] = [
     MessageRecording,  # after the features that lower a safe point
     ExitWatch,
     LibraryBlame,  # after the features that add verdicts
+    BrokenRules,  # after LibraryBlame, whose excuses are for anomalies of the history
     Known,  # last, because it may label and accept the anomalies of all others
 ]

@@ -55,7 +55,7 @@ class Known(Feature):
             raise UsageError("--fail-fast does not go together with --known: it would end the run at a known anomaly")
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        if results.anomalies() and (versions := _tested_versions(self.spec, case.folder)):
+        if (results.anomalies() or results.broken_rules()) and (versions := _tested_versions(self.spec, case.folder)):
             record = RunRecord(
                 case.history, versions, self.spec.commit, has_other_library=self.spec.library is not None
             )
@@ -65,6 +65,9 @@ class Known(Feature):
 
             verdicts = [replace(each, anomalies=list(map(labelled, each.anomalies))) for each in results.verdicts]
             results = replace(results, verdicts=verdicts)
+            if rules := results.rules:
+                broken = [replace(each, recognised=labelled(Anomaly.of_rule(each)).recognised) for each in rules.broken]
+                results.rules = replace(rules, broken=broken)
         return accept(results, self.spec.accepted, self._shipped)
 
     @staticmethod

@@ -39,6 +39,7 @@ def check_of(
     known: Sequence[KnownAnomaly] | None = None,
     *,
     only_new: bool = False,
+    broken_rules: str | None = None,
 ) -> Check:
     """Make the ``Check`` for the histories of a run.
 
@@ -48,7 +49,9 @@ def check_of(
         deadline: when searches give up, in seconds of ``time.process_time()``.
         known: the accepted anomalies; None: the entries that the spec has stored.
         only_new: whether to accept today's shipped findings, instead of those that the spec has stored, if any.
+        broken_rules: replaces the spec's ``--broken-rules``.
     """
+    spec = dataclasses.replace(spec, broken_rules=broken_rules) if broken_rules else spec
     spec = dataclasses.replace(spec, only_new=True, shipped=None) if only_new else spec
     spec = spec if known is None else dataclasses.replace(spec, accepted=tuple(known))
     return Check(features_of(spec), models, deadline)

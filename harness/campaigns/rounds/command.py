@@ -16,7 +16,7 @@ from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s
 from quorumquake.harness.campaigns.rounds.one_round import EngineSurvey, RoundOrder, round_spec, survey_engine
 from quorumquake.harness.campaigns.rounds.source import Rounds
-from quorumquake.harness.campaigns.rounds.summary import code_of_rounds, summarise_search
+from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import continued, followed, new_folder, reserved, write_tally
 from quorumquake.harness.campaigns.workers import Worker, workers
@@ -83,7 +83,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             codes.append(ExitCode.ENVIRONMENT)
         if is_stopped := is_stopped or is_stopping():
             codes.append(ExitCode.INTERRUPTED)
-        code = worst_code([*codes, code_of_rounds(tally.rounds)])
+        code = worst_code([*codes, code_of_search(tally)])
         summary = summarise_search(folder, tally, code, interrupted=is_stopped)
         show(as_json(summary) if options.format == "json" else rounds_text(summary))
         write_for_ci(rounds_overview(summary).outcomes(), junit_file)

@@ -2,7 +2,7 @@
 
 A round has few faults, and mostly one way to lock, to commit and to read, because one can repair what another broke
 ("swarm testing"). Half of these rounds are variants of earlier rounds that reached rare states. Between them come
-the rounds of ``focus.py``, of ``outages.py``, and of programs.
+the rounds of ``focus.py``, of ``outages.py``, of ``follow_ups.py``, and of programs.
 """
 
 from __future__ import annotations
@@ -16,8 +16,10 @@ from typing import Any, Final
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
 from quorumquake.harness.campaigns.rounds import focus, outages
 from quorumquake.harness.campaigns.rounds.focus import FOCUSES, Choices
+from quorumquake.harness.campaigns.rounds.follow_ups import Exposure, next_follow_up
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, RoundsTally
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
+from quorumquake.harness.config.command_options import OF_RULES
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import CLIENT, SERVERS
 from quorumquake.harness.core.rng import Stream, Streams, by_weight
@@ -55,7 +57,8 @@ LEADING: Final = by_weight({(RAFT, CHURN): 4, (RAFT,): 1, (CHURN,): 1, (): 2})
 _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leading ones
 
 _PROGRAMS_EVERY: Final = 6  # rounds; about that share of TiKV's past bugs needed only the transactional API
-_FIT_PROGRAMS: Final = {*SERVERS, "client-anomalies", "known", "only-new"}  # any other option asks for a workload
+# Any other option asks for a workload.
+_FIT_PROGRAMS: Final = {*SERVERS, *OF_RULES, "client-anomalies", "known", "only-new"}
 
 _OUTAGE_EVERY: Final = 3  # rounds
 _FOCUS_EVERY: Final = 3  # rounds
@@ -99,14 +102,38 @@ def next_length_s(rounds: Sequence[Round]) -> int:
 def draw_next(tally: RoundsTally) -> Recipe:
     """Draw the next round of a search, and count it in the tally.
 
-    Outages are counted apart, so that a seed draws the same other rounds with and without them.
+    Outages and follow-ups are counted apart, so that a seed draws the same other rounds with and without them.
     """
+    follow_up = next_follow_up(tally)
     tally.drawn += 1
+    if follow_up:
+        label, parent, exposure = follow_up
+        tally.follow_ups.setdefault(label, []).append(tally.drawn)
+        return _draw_follow_up(tally, parent.recipe, exposure)
+    number = tally.drawn - sum(map(len, tally.follow_ups.values()))
     others = [name for name in tally.nemeses if name != OUTAGE]
-    if tally.outages and (tally.drawn % _OUTAGE_EVERY == 2 or set(others) <= set(outages.COMPANIONS)):
+    if tally.outages and (number % _OUTAGE_EVERY == 2 or set(others) <= set(outages.COMPANIONS)):
         tally.outages_drawn += 1
         return _draw_outage(tally, tally.outages_drawn)
-    return draw_recipe(tally, tally.drawn - tally.outages_drawn, others)
+    return draw_recipe(tally, number - tally.outages_drawn, others)
+
+
+def _draw_follow_up(tally: RoundsTally, parent: Recipe, exposure: Exposure) -> Recipe:
+    """Change a round as far as the user's options allow. It keeps its seed, and so the settings of its stores."""
+    if parent.focus:  # it needs its load, and another fault would break its sequence off
+        exposure = Exposure(exposure.read_from)
+    lacking = _beyond_driver(tally.given)
+    workload, workload_options = parent.workload, parent.workload_options
+    if not tally.workload and exposure.workload not in ("", workload, *lacking):
+        workload = exposure.workload
+        stream = Streams(tally.seed)("follow-up", tally.drawn)
+        _, workload_options = _draw_options(stream, workload, tally.given, lacking, None)
+    options = dict(parent.options)
+    if exposure.read_from in _open_options(workload, tally.given, lacking).get("read-from", ()):
+        options["read-from"] = exposure.read_from
+        options.pop("staleness", None)
+    nemeses = tuple(name for name in tally.nemeses if name in (*parent.nemeses, exposure.nemesis))
+    return Recipe(workload, parent.seed, nemeses, options, workload_options, parent.focus)
 
 
 def _draw_outage(tally: RoundsTally, number: int) -> Recipe:

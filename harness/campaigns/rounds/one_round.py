@@ -26,8 +26,9 @@ from quorumquake.harness.campaigns.rounds.focus import focused_spec
 from quorumquake.harness.campaigns.rounds.outages import TURNS, outage_spec, possible_turns
 from quorumquake.harness.campaigns.rounds.summary import Key, why_no_data
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round
-from quorumquake.harness.check.findings import failure_finding, findings_of
+from quorumquake.harness.check.findings import failure_finding, findings_of, reported_findings
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
+from quorumquake.harness.config.command_options import OF_RULES
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, describe
@@ -44,7 +45,7 @@ from quorumquake.harness.run.plan import Plan, plan_run, spec_of
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
 from quorumquake.nemesis.process_faults import ClientKill
-from quorumquake.nemesis.registry import NEMESES, NemesisOption, expand, names_of, select, why_unavailable
+from quorumquake.nemesis.registry import NEMESES, RAFT, NemesisOption, expand, names_of, select, why_unavailable
 
 _IN_EVERY_ROUND: Final = {"cluster": NEW_IN_DOCKER, "deep": True, "vary-settings": True}
 _CLIENT_KILL_EVERY_S: Final = 30
@@ -74,7 +75,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
 
 
 class RoundResult(msgspec.Struct, frozen=True):
-    """A round that has ended. Unless it is valid, ``archive`` is a ZIP file with the content of its run folder."""
+    """A round that has ended. If it has findings, ``archive`` is a ZIP file with the content of its run folder."""
 
     ended: Round
     folder_name: str = ""
@@ -97,10 +98,18 @@ class EngineSurvey(msgspec.Struct, frozen=True):
     outages: tuple[str, ...] = ()
 
 
+def _given_to(order: RoundOrder) -> dict[str, Any]:
+    """Return the user's options that apply to a round. Those of the rules need a round with the relay."""
+    recipe = order.recipe
+    can_record = recipe.workload != PROGRAMS and OUTAGE not in recipe.nemeses
+    records = can_record and (RAFT in recipe.nemeses or order.given.get("record-messages"))
+    return {name: value for name, value in order.given.items() if name != "known" and (records or name not in OF_RULES)}
+
+
 def round_spec(order: RoundOrder) -> RunSpec:
     """Make the spec of a round's run. Raises UsageError."""
     recipe = order.recipe
-    given = {name: value for name, value in order.given.items() if name != "known"}
+    given = _given_to(order)
     options = {**recipe.options, **given, **_IN_EVERY_ROUND}
     options |= {"seed": recipe.seed, "nemesis": recipe.nemeses, "time-limit": order.length_s}
     options["workload-opt"] = {**recipe.workload_options, **given.get("workload-opt", {})}
@@ -219,7 +228,7 @@ def _run_workload(order: RoundOrder, scratch: str) -> Round:
 
 def _run_programs(order: RoundOrder, scratch: str) -> Round:
     """Carry out a round of ``fuzz`` below ``scratch``."""
-    options = {name: value for name, value in order.given.items() if name != "known"}
+    options = _given_to(order)
     options |= {"seed": order.recipe.seed, "time-limit": float(order.length_s), "out": scratch}
     try:
         outcome = ProgramTrial(None, _OF_PROGRAMS | options, order.accepted, will_move=True).carry_out()
@@ -260,6 +269,9 @@ def summarise_run(order: RoundOrder, finished: Finished) -> Round:
     if ended.code == ExitCode.VALID and order.recipe.nemeses and not verified:
         ended.code = ExitCode.UNKNOWN
         ended.findings = [Finding(UNKNOWN, "no fault", "no fault of the round was verified")]
+    if results.rules:
+        ended.findings += reported_findings(results)
+        ended.messages, ended.rule_checks = results.rules.messages, results.rules.checked
     return ended
 
 

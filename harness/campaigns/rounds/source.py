@@ -60,6 +60,8 @@ class Rounds(Source[RoundResult]):
         if recipe.workload != PROGRAMS:
             words += ["--nemesis", ",".join(recipe.nemeses) or "none", *recipe.choices()]
         say(f"round {tally.drawn}{where}, {order.length_s:g} s: {' '.join(words)}")
+        for label in (label for label, numbers in tally.follow_ups.items() if tally.drawn in numbers):
+            say(f"  this variant looks for the harm of the broken rule {printable(label)}")
         return partial(run_round, order)
 
     def record(self, place: int, outcome: RoundResult, worker: Worker) -> Counted:

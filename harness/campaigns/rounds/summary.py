@@ -9,10 +9,14 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from quorumquake.harness.campaigns.rounds.draw import states_of
+from quorumquake.harness.campaigns.rounds.follow_ups import harm_words
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.history.run_folder import REPORT, SCENARIO
 from quorumquake.reports.known import entries_of
 from quorumquake.reports.many_runs import verdict_of
@@ -35,6 +39,13 @@ def code_of_rounds(rounds: Sequence[Round]) -> ExitCode:
     return worst_code(codes)
 
 
+def code_of_search(tally: RoundsTally) -> ExitCode:
+    """Return ``code_of_rounds``, but at best unknown if broken rules must fail the search and none was checked."""
+    code = code_of_rounds(tally.rounds)
+    is_blind = tally.given.get("broken-rules") == "fail" and not any(each.rule_checks for each in tally.rounds)
+    return worst_code([code, ExitCode.UNKNOWN]) if is_blind else code
+
+
 def summarise_search(folder: Path, tally: RoundsTally, code: ExitCode, *, interrupted: bool = False) -> RoundsSummary:
     """Add up the rounds of a search that ends with the exit code ``code``."""
     rounds = tally.rounds
@@ -45,6 +56,7 @@ def summarise_search(folder: Path, tally: RoundsTally, code: ExitCode, *, interr
         faults.update(each.faults)
     judged = [each for each in rounds if each.has_verdict]
     tested = {name for each in judged for name in each.recipe.nemeses if name not in each.unverified}
+    harm = harm_words(tally)
     return RoundsSummary(
         folder=str(folder),
         seed=tally.seed,
@@ -57,9 +69,12 @@ def summarise_search(folder: Path, tally: RoundsTally, code: ExitCode, *, interr
         reached=dict(reached),
         faults=dict(faults.most_common()),
         untested=[name for name in tally.nemeses if name not in tested],
-        findings=grouped_findings(rounds, folder),
+        findings=[replace(each, harm=harm.get(each.signature, "")) for each in grouped_findings(rounds, folder)],
         known=entries_of(each.known for each in rounds),
         interrupted=interrupted,
+        recorded_rounds=sum(each.messages > 0 for each in rounds),
+        messages=sum(each.messages for each in rounds),
+        rule_checks=sum(each.rule_checks for each in rounds),
     )
 
 
@@ -79,7 +94,7 @@ def anomaly_groups(rounds: Sequence[Round]) -> frozenset[Key]:
 
 def why_no_data(findings: Sequence[Finding], earlier_groups: frozenset[Key]) -> str:
     """Return why an invalid round keeps no data of its servers; empty if it is the first of a group."""
-    if all(each.key in earlier_groups for each in findings):
+    if all(each.key in earlier_groups or each.only_reported for each in findings):
         return "an earlier round of the search had the same finding"
     return ""
 
@@ -87,8 +102,12 @@ def why_no_data(findings: Sequence[Finding], earlier_groups: frozenset[Key]) -> 
 def deserves_folder(ended: Round, earlier: Sequence[Round]) -> bool:
     """Return whether a round has a finding of which the earlier rounds have kept too few run folders."""
     kept = _grouped([each for each in earlier if each.folder])
-    most = _FOLDERS_OF_ANOMALY if ended.code == ExitCode.ANOMALY else _FOLDERS_OF_OTHERS
-    return any(len(kept.get(key, ())) < most for key in _grouped([ended]))
+
+    def most(finding: Finding) -> int:
+        needs_many = not finding.match if finding.only_reported else ended.code == ExitCode.ANOMALY
+        return _FOLDERS_OF_ANOMALY if needs_many else _FOLDERS_OF_OTHERS
+
+    return any(len(kept.get(each.key, ())) < most(each) for each in ended.findings)
 
 
 def grouped_findings(rounds: Sequence[Round], folder: Path) -> list[RoundsFinding]:
@@ -101,13 +120,14 @@ def grouped_findings(rounds: Sequence[Round], folder: Path) -> list[RoundsFindin
         finding = next(each for each in shown.findings if each.key == key)
         report = folder / shown.folder / REPORT
         scenario, repeat = _how_to_repeat(shown, finding, folder)
+        compared = [each for each in valid if finding.name != BROKEN_RULE or (each.messages and each not in failing)]
         findings.append(
             RoundsFinding(
                 name=finding.name,
-                code=worst_code(each.code for each in failing),
+                code=ExitCode.VALID if finding.only_reported else worst_code(each.code for each in failing),
                 summary=finding.summary,
                 rounds=sorted(each.number for each in failing),
-                shared=shared_traits(failing, valid),
+                shared=shared_traits(failing, compared),
                 scenario=scenario,
                 repeat=repeat,
                 report=str(report) if shown.folder and report.exists() else "",
@@ -115,6 +135,7 @@ def grouped_findings(rounds: Sequence[Round], folder: Path) -> list[RoundsFindin
                 signature=key[1],
                 folder=str(folder / shown.folder / Path(finding.program).parent) if shown.folder else "",
                 recognised=finding.recognised,
+                compared=len(compared),
             )
         )
     return sorted(findings, key=lambda finding: finding.code != ExitCode.ANOMALY)

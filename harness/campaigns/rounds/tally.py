@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from quorumquake.harness.campaigns.tally import Tally
+from quorumquake.harness.campaigns.tally import Count, Tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import AcceptedAnomaly
@@ -52,7 +52,7 @@ class Round(msgspec.Struct):
     Attributes:
         number: its number in the search, from 1.
         code: the exit code of its run.
-        findings: why it is not valid.
+        findings: why it is not valid, and then the broken rules that are only reported.
         testing_s: the time from its first operation to its last one.
         overhead_s: the rest of its time, for starting and stopping the cluster, and for check and report.
         reached: how often the servers did each thing that the run measured.
@@ -61,6 +61,8 @@ class Round(msgspec.Struct):
         settings: the drawn settings of the stores, as lines of TOML.
         known: the entries of ``--known``, with the anomalies that they cover.
         folder: the name of its run folder in the folder of the search; empty if the search did not keep it.
+        messages: how many messages between the stores it has recorded.
+        rule_checks: how many cases of the rules these have decided.
     """
 
     number: int
@@ -75,6 +77,8 @@ class Round(msgspec.Struct):
     settings: list[str] = []
     known: list[AcceptedAnomaly] = []
     folder: FolderName = ""
+    messages: Count = 0
+    rule_checks: Count = 0
 
     @property
     def has_verdict(self) -> bool:
@@ -89,6 +93,7 @@ class RoundsTally(Tally):
         nemeses: the nemeses from which it drew last.
         outages: the names of the outages that take turns.
         outages_drawn: how many of the drawn rounds have one.
+        follow_ups: for the label of a broken rule, the numbers of the rounds that were drawn to show its harm.
     """
 
     rounds: list[Round] = msgspec.field(default_factory=list)
@@ -97,3 +102,4 @@ class RoundsTally(Tally):
     schema_version: Literal[1] = 1
     outages: tuple[str, ...] = ()
     outages_drawn: int = 0
+    follow_ups: dict[str, list[int]] = msgspec.field(default_factory=dict)

@@ -1,0 +1,95 @@
+"""Checks the record of messages against TiKV's own rules, and applies ``--broken-rules``."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorumquake.checkers.rules.checker import check_rules
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import Section, Workload
+from quorumquake.harness.core.rules import BROKEN_RULE, RULE_CHECKER, BrokenRule, RuleResults
+from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.history.faults import with_faults
+from quorumquake.harness.history.message_record import MessageRecord
+from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.nemesis.registry import RAFT, beyond_assumptions
+from quorumquake.reports.rules import rule_sections
+
+# The client chooses the commit timestamp and decides which keys commit, and TiKV trusts it.
+_NEED_SOUND_CLIENT: Final = ("one-commit-ts", "primary-decides", "safe-ts")
+
+
+class BrokenRules(Feature):
+    """Sets ``Results.rules``. Only with ``--broken-rules fail`` does it add a verdict."""
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return not spec.simulated or spec.broken_rules == "fail"
+
+    def refuse(self, workload: Workload) -> None:
+        spec = self.spec
+        records = spec.cluster_choice.new_servers and (spec.record_messages or RAFT in spec.nemesis)
+        if spec.broken_rules == "fail" and not records:
+            raise UsageError("--broken-rules fail needs --cluster docker, with --record-messages or the nemesis raft")
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        if not case.is_whole or case.in_progress:
+            return results
+        if case.folder and (rules := _check_record(case.folder, results.warnings)):
+            results.rules = replace(rules, broken=[self._with_doubts(each, case) for each in rules.broken])
+        if self.spec.broken_rules == "fail":
+            results.verdicts.append(_verdict_on(results.rules or RuleResults(), case))
+        return results
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        return rule_sections(results)
+
+    def _with_doubts(self, broken: BrokenRule, case: CheckCase) -> BrokenRule:
+        has_other_library = self.spec.used_library != "client-go"
+        return replace(
+            broken,
+            may_be_of_library=has_other_library and broken.rule in _NEED_SOUND_CLIENT and not broken.cause,
+            exceeds_assumptions=any(beyond_assumptions(f.removeprefix("start-")) for f in case.history.f_names),
+        )
+
+
+def _check_record(folder: RunFolder, warnings: list[str]) -> RuleResults | None:
+    """Check a run's record of messages; None if it has none. An error becomes a gap, and joins ``warnings``."""
+    try:
+        record = MessageRecord(folder)
+        if not record.exists:
+            return None
+        rules = check_rules(record.batches(), RequestTrace(folder) or None)
+        return replace(rules, gaps=[*rules.gaps, *record.gaps()])
+    except Exception as error:  # noqa: BLE001 (the verdict on the history stands without the rules)
+        crash = f"The check of the rules crashed: {type(error).__name__}: {printable(str(error))}."
+        warnings.append(crash)
+        return RuleResults(gaps=[crash])
+
+
+def _verdict_on(rules: RuleResults, case: CheckCase) -> Verdict:
+    """Return the verdict for ``--broken-rules fail``. It is unknown if nothing was checked."""
+    if not rules.checked and not rules.broken:
+        return Verdict(
+            RULE_CHECKER, "unknown", note="--broken-rules fail found no recorded messages that it could check"
+        )
+    anomalies = with_faults([Anomaly.of_rule(each) for each in rules.broken], case.history)
+    limits = {
+        f"{count(len(rules.left_out), 'rule')} not checked": rules.left_out,
+        "rules checked with gaps": rules.gaps,
+    }
+    return Verdict(
+        RULE_CHECKER,
+        valid=not anomalies,
+        anomalies=anomalies,
+        counts={BROKEN_RULE: len(anomalies)} if anomalies else {},
+        rest=True,
+        assumed=[phrase for phrase, applies in limits.items() if applies],
+    )

@@ -1,0 +1,111 @@
+"""What a search in Docker does with broken rules, without servers."""
+
+import pytest
+from msgspec.structs import replace
+
+from quorumquake.checkers.shipped.catalogue import shipped_findings
+from quorumquake.harness.campaigns.folders import drafted_entries, open_anomalies, write_search_report
+from quorumquake.harness.campaigns.rounds.draw import draw_next, usual_nemeses
+from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, plan_round, round_spec, summarise_run
+from quorumquake.harness.campaigns.rounds.summary import code_of_search, deserves_folder, summarise_search
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.campaigns.tally import read_tally, write_tally
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.history import History
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.run import Finished
+from quorumquake.reports.rounds import rounds_overview, rounds_text
+from tests.support.broken_rules import FORGOTTEN, broken, rules_with
+
+PARENT = Recipe("scans", 7, ("raft",), {"commit": "async"})
+KNOWN = replace(FORGOTTEN, recognised=shipped_findings()["forgotten-lock"].match([]))
+
+
+@pytest.fixture
+def no_engine(monkeypatch):
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    with without_engine(lambda _: None):
+        yield
+
+
+def valid_round(number, *found):
+    history = History.from_ops(Op(at, 0, 0, each, "read", None) for at, each in enumerate((INVOKE, OK)))
+    results = Results(valid=True, exit_code=0, rules=rules_with(*found))
+    finished = Finished(None, results, history, ExitCode.VALID, "", False)
+    return replace(summarise_run(RoundOrder(number, Recipe("bank", 1), 90, {}), finished), recipe=PARENT)
+
+
+def search_after(*found, workload=None, given=None, nemeses=None):
+    return RoundsTally(1, workload, given or {}, 1, [valid_round(1, *found)], nemeses or usual_nemeses())
+
+
+def drawn(tally, rounds):
+    return [draw_next(tally) for _ in range(rounds)]
+
+
+def test_each_rule_and_cause_is_a_finding_that_fails_nothing(tmp_path):
+    tally = search_after(KNOWN, broken("safe-ts"))
+    tally.rounds.append(valid_round(2, KNOWN))
+    summary = summarise_search(tmp_path, tally, code_of_search(tally))
+    assert (summary.exit_code, summary.messages, summary.rule_checks) == (0, 10_000, 2_468)
+    assert [(each.listed().status, each.rounds) for each in summary.findings] == [("known", [1, 2]), ("new", [1])]
+    assert list(rounds_overview(summary).outcomes()) == ["explore"]
+    assert deserves_folder(tally.rounds[0], [])
+    write_tally(tmp_path, tally)
+    assert "broken rule safe-ts (forgotten-lock)" in write_search_report(tmp_path).read_text()
+    assert drafted_entries(open_anomalies(tmp_path, tmp_path)).count("[[known]]") == 2
+
+
+@pytest.mark.usefixtures("no_engine")
+def test_a_new_rule_gets_three_variants_also_across_a_resume(tmp_path):
+    tally = search_after(broken("safe-ts"))
+    variants = drawn(tally, 1)
+    write_tally(tmp_path, tally)
+    tally = read_tally(tmp_path, RoundsTally)
+    variants += drawn(tally, 2)
+    for recipe in variants:
+        spec = plan_round(RoundOrder(2, recipe, 90, {"client": "client-go"}), str(tmp_path)).spec
+        assert (spec.seed, spec.commit, spec.read_from, "raft" in spec.nemesis) == (7, "async", "safe-ts", True)
+    assert drawn(tally, 9) == drawn(search_after(KNOWN), 9) == drawn(search_after(), 9)
+
+
+def test_variants_keep_what_the_user_has_fixed():
+    tally = search_after(broken(), workload="scans", given={"read-from": "stale"}, nemeses=("raft",))
+    assert drawn(tally, 3) == [PARENT] * 3
+
+
+def test_many_broken_rules_leave_half_of_the_rounds_to_the_search():
+    tally = search_after(*(broken(f"rule{number}") for number in range(9)))
+    assert sum(each.seed == PARENT.seed for each in drawn(tally, 19)) == 10
+
+
+@pytest.mark.parametrize(("again", "words", "variants"), [([broken()], "may be its harm", 1), ([], "no harm", 3)])
+def test_an_anomaly_counts_as_harm_only_beside_the_broken_rule(tmp_path, again, words, variants):
+    tally = search_after(broken())
+    findings = [Finding("stale-read", "", "old"), *valid_round(2, *again).findings]
+    tally.rounds.append(Round(2, draw_next(tally), ExitCode.ANOMALY, findings))
+    drawn(tally, 5)
+    assert len(tally.follow_ups["one-vote"]) == variants
+    assert words in rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY))
+
+
+@pytest.mark.usefixtures("no_engine")
+@pytest.mark.parametrize(
+    ("nemesis", "asks", "expected"),
+    [("raft", False, "fail"), ("kill", False, None), ("kill", True, "fail"), ("outage", True, None)],
+)
+def test_only_rounds_that_record_get_the_options(nemesis, asks, expected):
+    given = {"client": "client-go", "broken-rules": "fail", "record-messages": asks}
+    spec = round_spec(RoundOrder(1, Recipe("bank", 1, (nemesis,)), 90, given))
+    assert (spec.broken_rules, spec.record_messages) == (expected, asks and bool(expected))
+
+
+def test_the_options_do_not_narrow_the_search_and_fail_needs_a_check():
+    tally = search_after(given={"broken-rules": "fail", "record-messages": True})
+    assert drawn(tally, 12) == drawn(search_after(), 12)
+    assert code_of_search(tally) == ExitCode.VALID
+    tally.rounds[0].rule_checks = 0
+    assert code_of_search(tally) == ExitCode.UNKNOWN
