@@ -127,11 +127,11 @@ def _report_run(folder: Path, out: Path, *, with_cluster_details: bool) -> tuple
         raise UsageError(_NOT_REAL)
     if results.stage != "judged":
         raise UsageError(f"the run {source.path} has no verdict; use `quorumquake check {source.path}` first")
-    if not results.anomalies():
+    if not results.anomalies() and not results.only_reported():
         raise UsageError("the run has no anomaly to report")
     hides_cluster = not spec.cluster_choice.owned and not with_cluster_details
     with _clean_copy(source, out, hides_cluster=hides_cluster) as copy:
-        copy.fill(invalid_epochs(results)[:REPORTED])
+        copy.fill(invalid_epochs(results)[:REPORTED], has_broken_rule=bool(results.broken_rules()))
         return _write_from_copy(copy, spec, out, results, _description(source)), hides_cluster
 
 
@@ -147,13 +147,13 @@ def _write_from_copy(copy: CleanCopy, spec: RunSpec, out: Path, whole: Results, 
             raise UsageError(f"a bug report needs the run's {name}, and cannot use it: {copy.left_out[name]}")
     results = read_results(copy.folder)
     story = _report_copy(copy, spec, results)
-    position = story.anomaly if story else results.anomalies().index(leading_anomaly(results))
-    anomaly = whole.anomalies()[position]
+    position = results.anomalies().index(leading_anomaly(results)) if results.anomalies() else 0
+    anomaly, cleaned = ((each.anomalies() or each.only_reported())[position] for each in (whole, results))
     tracker = tracker_of(whole, anomaly, spec.library.name if spec.library else spec.client, cluster)
-    facts = issue_facts(copy, results, results.anomalies()[position])
+    facts = issue_facts(copy, results, cleaned)
     if facts.shrunk:
         copy.add(SHRUNK_SCENARIO, facts.shrunk.scenario)
-    _write_files(copy, facts, story, tracker, out)
+    _write_files(copy, facts, None if anomaly.rule else story, tracker, out)
     may_be_known = spec.change_feed and anomaly.name == CRASH and tracker.project == TIKV.project
     known = feed_panic_notes(store_versions(cluster.get("stores"))) if may_be_known else []
     return [

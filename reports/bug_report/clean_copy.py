@@ -17,7 +17,7 @@ from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import NEMESIS
 from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
-from quorumquake.harness.history.run_folder import REQUESTS, SCENARIO, RunFolder, open_regular, read_regular
+from quorumquake.harness.history.run_folder import MESSAGES, REQUESTS, SCENARIO, RunFolder, open_regular, read_regular
 from quorumquake.reports.bug_report.redaction import lines_without_secrets, without_cluster_details, without_secrets
 from quorumquake.reports.real_shrink import SHRUNK
 
@@ -53,8 +53,11 @@ class CleanCopy:
         self.left_out: dict[str, str] = {}
         self._source = source
 
-    def fill(self, epochs: Sequence[int]) -> None:
-        """Copy the files. Of a long run, copy only these epochs."""
+    def fill(self, epochs: Sequence[int], *, has_broken_rule: bool = False) -> None:
+        """Copy the files. Of a long run, copy only these epochs, but the messages of all.
+
+        The record of messages is large, so it comes last unless it shows a broken rule.
+        """
         source = self._source
         self._copy(self._clean_spec, source.spec)
         self._copy(self._clean_json, source.results, source.records, source.exits, source.origin)
@@ -66,10 +69,14 @@ class CleanCopy:
             self._copy(self._clean_json, epoch.results)
             self._copy(_copy_unchanged, epoch.path / REQUESTS)
         self._copy(_copy_unchanged, source.requests)
+        messages = [] if self.hides_cluster else [source.messages, *sorted(source.epochs.glob(f"*/{MESSAGES}"))]
+        if has_broken_rule:
+            self._copy(_copy_unchanged, *messages)
         if not self.hides_cluster:
             self._copy(self._clean_json, source.reach)
             self._copy(self._clean_json_lines, source.feed, source.probes)
             self._copy(_clean_log, *sorted(source.logs.glob("*.log")), source.clients)
+        self._copy(_copy_unchanged, *messages)
         if source.is_long:
             self.left_out["other epochs"] = "only the first ones with an anomaly are included"
         if source.data.is_dir():
@@ -188,6 +195,6 @@ def _clean_shrunk(path: Path, out: BinaryIO) -> None:
 
 
 def _copy_unchanged(path: Path, out: BinaryIO) -> None:
-    """Copy a trace of requests, or the source of a program. They have only the harness's own keys and values."""
+    """Copy a trace, a record of messages or a program. They have only the harness's own keys and values."""
     with open_regular(path) as file:
         shutil.copyfileobj(file, out)

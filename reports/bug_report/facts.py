@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -13,8 +13,11 @@ from quorumquake.harness.history.run_folder import read_if_sound
 from quorumquake.reports.bug_report.clean_copy import CleanCopy
 from quorumquake.reports.bug_report.markdown import IssueFacts
 from quorumquake.reports.real_shrink import SHRUNK, ShrinkResult
+from quorumquake.reports.rules import rule_sentence
 from quorumquake.reports.run_facts import applied_command, run_facts
 from quorumquake.reports.wording import anomaly_counts, describe_anomaly, headline
+
+_RULE_ONLY: Final = "The recorded messages between the stores break that rule. This proves no harm to a client."
 
 
 class Servers(msgspec.Struct):
@@ -49,7 +52,8 @@ def issue_facts(copy: CleanCopy, results: Results, anomaly: Anomaly) -> IssueFac
         settings=[] if copy.hides_cluster else setting_lines(servers),
         shrunk=read_if_sound(folder.path / SHRUNK, ShrinkResult),
         expected=expectation(results, anomaly),
-        verdict=[headline(results), *counts, anomaly.explanation],
+        verdict=[_RULE_ONLY] if anomaly.rule else [headline(results), *counts, anomaly.explanation],
+        broken=results.broken_rules(),
         hides_cluster=copy.hides_cluster,
     )
 
@@ -72,6 +76,8 @@ def expectation(results: Results, anomaly: Anomaly) -> list[str]:
     """Return sentences on the promise that an anomaly breaks."""
     if anomaly.name in (CRASH, UNREADABLE):
         return ["No server ends by itself, and each one starts again from its files."]
+    if broken := results.broken_rule_of(anomaly):
+        return [rule_sentence(broken)]
     heading, meaning = describe_anomaly(anomaly.name)
     model = [f"The history satisfies {results.claim}."] if results.claim in anomaly.rules_out else []
     return [*model, f'No anomaly "{lower_first(heading)}".', *([f"Its definition: {meaning}"] if meaning else [])]

@@ -11,10 +11,12 @@ import textwrap
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from quorumquake.harness.core.rules import BrokenRule
 from quorumquake.harness.core.text import count, instant, printable
 from quorumquake.reports.bug_report.archive import ARCHIVE, PackedRun
 from quorumquake.reports.bug_report.trackers import TIKV_HEADINGS, Headings, Topic
 from quorumquake.reports.real_shrink import ShrinkResult, failure_rate_words, variant_words
+from quorumquake.reports.rules import message_lines, rule_heading
 from quorumquake.reports.story.model import Step, Story, VersionTable
 
 ISSUE_BYTES: Final = 65_536  # GitHub counts characters, of which there are no more
@@ -37,6 +39,7 @@ class IssueFacts(NamedTuple):
         verdict: the headline, and the anomalies.
         hides_cluster: whether the details of a user's cluster were removed.
         program: the steps of the program, if the report is about one of ``fuzz``.
+        broken: the broken rules of the run.
     """
 
     versions: list[str]
@@ -48,6 +51,7 @@ class IssueFacts(NamedTuple):
     verdict: list[str]
     hides_cluster: bool
     program: Sequence[str] = ()
+    broken: Sequence[BrokenRule] = ()
 
 
 def issue_text(
@@ -64,7 +68,11 @@ def issue_text(
         "machine": [_fenced(facts.machine)],
         "steps": _reproduction(facts),
         "expected": [_fenced(_wrapped(facts.expected))],
-        "happened": [_fenced(_wrapped(facts.verdict)), *(_story_parts(story) if story else ())],
+        "happened": [
+            _fenced(_wrapped(facts.verdict)),
+            *(_story_parts(story) if story else ()),
+            _rules_part(facts.broken, _SMALL if story else _LARGE),
+        ],
     }
     parts = [
         "## Bug Report",
@@ -96,6 +104,14 @@ def _reproduction(facts: IssueFacts) -> list[str]:
     return [*parts, _folded("Settings that replace the defaults", facts.settings, _MEDIUM)]
 
 
+def _rules_part(broken: Sequence[BrokenRule], room: int) -> str:
+    lines = []
+    for each in broken:
+        first = each.breaches[0]
+        lines += [f"# {rule_heading(each)}", *_wrapped([first.explanation, *each.doubts(), *message_lines(first)])]
+    return _titled("Broken rules, each with its first breach", lines, room)
+
+
 def _story_parts(story: Story) -> list[str]:
     transactions = [
         [each.label, str(each.start_ts or "-"), str(each.commit_ts or "-"), each.outcome, each.title, each.role]
@@ -105,7 +121,7 @@ def _story_parts(story: Story) -> list[str]:
     logs = [f"{instant(line.time)} {line.node} {line.text}" for line in story.logs]
     return [
         _titled("Observed", _wrapped([story.title, story.sentence, *story.observed]), _MEDIUM),
-        _titled("Inferred, not proved", _wrapped(story.inferred)),
+        _titled("Inferred, not proved", _wrapped([story.cause, *story.inferred])),
         _titled("Transactions", _aligned(transactions, ["", "start_ts", "commit_ts", "outcome", "", ""])),
         _titled("Panic", crash, _MEDIUM),
         _titled("MVCC records", [line for table in story.versions for line in _version_lines(table)], _LARGE),

@@ -73,6 +73,8 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
 
     ``library`` is the name of the run's client library, and ``description`` is that of its cluster.
     """
+    if broken := results.broken_rule_of(anomaly):
+        return TIKV._replace(doubt="the client library") if broken.may_be_of_library else TIKV
     verdict = next(each for each in results.verdicts if anomaly in each.anomalies)
     if verdict.checker == SERVERS:
         return server_tracker(_ended_node(verdict, anomaly), description)

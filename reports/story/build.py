@@ -22,8 +22,9 @@ from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.node_logs import NodeLogs
+from quorumquake.reports.story.cause import Place, add_cause
 from quorumquake.reports.story.clues import Clue, conflict_clues, lock_clues
-from quorumquake.reports.story.crash import add_crash
+from quorumquake.reports.story.crash import add_crash, named_region
 from quorumquake.reports.story.events import Change, lines_naming, region_events, region_lines
 from quorumquake.reports.story.faults import request_faults, split_faults
 from quorumquake.reports.story.focus import Focus, find_focus
@@ -56,28 +57,32 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
     anomaly = leading_anomaly(results)
     story = Story(results.anomalies().index(anomaly), *describe_anomaly(anomaly.name))
     try:
-        _fill(story, anomaly, folder, results, history)
+        place = _fill(story, anomaly, folder, results, history)
+        named = Place(named_region(story.crash.panic if story.crash else anomaly.explanation))
+        add_cause(story, anomaly, place or named, results.broken_rules())
     except Exception as error:  # noqa: BLE001 (the verdict and its proof stand without the story)
         story.missing.append(f"The story is incomplete: {type(error).__name__}: {printable(str(error))}.")
     return story
 
 
-def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Results, history: History) -> None:
+def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Results, history: History) -> Place | None:
+    """Fill the story. Return the key and the regions, if the evidence on its transactions was read."""
     common = history
     if isinstance(history, LongHistory):
         if folder is None:
-            return
+            return None
         common = history.part(None)
         history = history.part(anomaly.epoch) if isinstance(anomaly.epoch, int) else common
     if end := next((each for each in exits_in(results) if each.describe() in anomaly.explanation), None):
         add_crash(story, end, faults_of(common), NodeLogs.open(folder) if folder else None)
-        return
+        return None
     focus = find_focus(anomaly, results, history)
     story.title += f": {focus.key}" if focus.key else ""
     story.sentence, story.transactions = focus.sentence, focus.transactions
     story.touching = [StoryFault(REQUEST_ROUND, sentence) for sentence in anomaly.requests or ()]
     if folder and focus.transactions:
-        _Evidence(story, anomaly, focus, folder, history).add_all(common)
+        return _Evidence(story, anomaly, focus, folder, history).add_all(common)
+    return None
 
 
 class _Evidence:
@@ -102,8 +107,8 @@ class _Evidence:
         ends = [txn.end_ns or txn.begin_ns for txn in focus.transactions]
         self._end = max([*ends, *(ended(each) for each in self._requests.all if each.type == "Prewrite")])
 
-    def add_all(self, common: History) -> None:
-        """Fill the story. ``common`` is the history that has the faults."""
+    def add_all(self, common: History) -> Place:
+        """Fill the story, and return its key and regions. ``common`` is the history that has the faults."""
         story, requests = self._story, self._requests
         saved = self._own_records()
         writes = [each for each in requests.all if each.type == "Prewrite"]
@@ -148,6 +153,7 @@ class _Evidence:
         story.logs = sorted(dict.fromkeys([*named[:_LINES], *during[-_LINES:]]), key=lambda line: line.time)
         if self._logs is None:
             story.missing.append("This run has no logs of its servers.")
+        return Place(regions or {each.region for each in requests.all}, requests.key)
 
     def _read_records(self) -> list[tuple[Capture, KeyRecords]]:
         try:

@@ -30,7 +30,7 @@ def add_crash(story: Story, end: ServerExit, faults: Sequence[InjectedFault], lo
     panic = _ESCAPED_QUOTE.sub('"', end.cause_line or end.reason)
     story.sentence = f"{end.describe()}{end.describe_end()}."
     story.crash = Crash(end.node, printable(panic, 1_000), _backtrace(end))
-    regions = [int(number) for number in _REGION.findall(panic)[:1]]
+    regions = named_region(panic)
     lines = region_lines(logs, regions, end.time)
     story.logs = lines[-_LINES:]
     story.steps = [event.step(is_central=True) for event in region_events(lines)[-_EVENTS:]]
@@ -46,6 +46,11 @@ def add_crash(story: Story, end: ServerExit, faults: Sequence[InjectedFault], lo
             story.inferred = [f"{end.node} seems to depend on data that it had not synced to its disk."]
     if not regions:
         story.missing.append("The server's message names no region, so there are no events of one.")
+
+
+def named_region(text: str) -> list[int]:
+    """Return the first region that a text names; nothing if it names none."""
+    return [int(number) for number in _REGION.findall(text)[:1]]
 
 
 def _backtrace(end: ServerExit) -> list[str]:

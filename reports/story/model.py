@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from quorumquake.harness.core.rules import Breach
+
 
 class StoryTxn(msgspec.Struct, frozen=True):
     """A transaction that matters to the finding.
@@ -125,6 +127,8 @@ class Story(msgspec.Struct):
         logs: the lines that name these timestamps, keys or regions.
         missing: a sentence for each kind of evidence that the run lacks, with the reason.
         store: the store that answered the wrong read; empty if the trace does not say.
+        cause: sentences that name a broken rule as the likely cause; empty if none is near.
+        breach: the case of that rule.
     """
 
     anomaly: int
@@ -141,8 +145,10 @@ class Story(msgspec.Struct):
     crash: Crash | None = None
     missing: list[str] = []
     store: str = ""
+    cause: str = ""
+    breach: Breach | None = None
 
     @property
     def has_evidence(self) -> bool:
         """Whether it says more than the history does. If not, reports lead with the first incident."""
-        return bool(self.steps or self.versions or self.crash or self.touching)
+        return bool(self.steps or self.versions or self.crash or self.touching or self.cause)

@@ -58,5 +58,6 @@ def story_entries(story: Story) -> Iterator[tuple[str, str]]:
         "observed": story.observed[:_OBSERVED],
         "our faults": [fault.sentence for fault in story.touching[:_FAULTS]],
         "inferred": story.inferred,
+        "cause": [story.cause, story.breach.explanation] if story.breach else [],
     }
     yield from ((name, " ".join(sentences)) for name, sentences in parts.items() if sentences)

@@ -13,6 +13,7 @@ from quorumquake.reports.statistics import overview
 from quorumquake.reports.story import build
 from quorumquake.reports.terminal import run_text
 from tests.reports.finding import COMMIT_TS, KEY, OLD_TS, READ_TS, REGION, START_TS, Finding, request
+from tests.support.broken_rules import broken, rules_with
 
 ASYNC = request("Prewrite", 300, {"min_commit_ts": COMMIT_TS}, modes=("async",))
 TWO_PHASE = request("Prewrite", 300)
@@ -47,6 +48,26 @@ def test_without_evidence_it_has_the_direct_anomaly_and_says_what_is_missing(fin
     assert (story.anomaly, story.title, story.has_evidence) == (1, "Stale read: account 0", False)
     assert [txn.timestamps for txn in story.transactions] == ["start_ts 93000", "start_ts 92000, commit_ts 92001"]
     assert len(story.missing) == 3
+
+
+@pytest.mark.parametrize(
+    ("found", "named"),
+    [
+        ([broken(region=REGION)], "one-vote"),
+        ([broken(region=REGION + 1)], ""),
+        ([broken(region=REGION, time_ns=60_000 * MS)], ""),
+        ([broken(region=REGION, time_ns=MS), broken("one-lock", key=KEY.hex())], "one-lock"),
+        ([broken("one-lock", key=KEY.hex(), time_ns=MS), broken("safe-ts", start_ts=START_TS)], "safe-ts"),
+        ([broken("safe-ts", "forgotten-lock", REGION, key=KEY.hex(), start_ts=OLD_TS)], ""),
+    ],
+)
+def test_the_closest_earlier_breach_is_the_likely_cause(finding, found, named):
+    results = msgspec.structs.replace(finding.results(), rules=rules_with(*found))
+    finding.results = lambda: results
+    story = finding.story(ASYNC, request("Get", 303))
+    assert named in story.cause
+    assert bool(story.cause) == bool(named)
+    assert ("likely cause" in render_report(results, finding.history(), folder=finding.folder)) == bool(named)
 
 
 CAUSES = {

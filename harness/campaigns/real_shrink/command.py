@@ -65,6 +65,8 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         raise UsageError(f"--save-scenario: there is no folder {save_scenario.parent}")
     of_runs = {name: typed[name] for name in CLIENT | SERVERS if name in typed}
     options = options_in_docker(spec, read_description(source), of_runs) | {"time-limit": length_s}
+    if anomaly.rule:  # a variant without Raft faults must record too, and its scenario must fail
+        options |= {"record-messages": True, "broken-rules": "fail"}
     scenarios = VariantScenarios(spec, options)
 
     suspicion = _suspicion_in(source, results, history_of(check_of(spec), source), anomaly)
@@ -104,7 +106,7 @@ def _finding_to_shrink(source: RunFolder, spec: RunSpec, results: Results) -> tu
     if results.stage != "judged":
         raise UsageError(f"the run {source.path} has no verdict; use `quorumquake check {source.path}` first")
     if not (findings := anomalies_by_sort(results)):
-        raise UsageError("the run has no anomaly")
+        raise UsageError("the run has no anomaly and no broken rule")
     return next(iter(findings.items()))
 
 

@@ -13,6 +13,7 @@ from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.run.clusters import without_engine
+from tests.support.broken_rules import FORGOTTEN, broken, rules_with
 from tests.support.relabelled_runs import edit_json, invalid_run_on_users_cluster
 
 
@@ -67,6 +68,18 @@ def test_nothing_of_the_users_cluster_reaches_a_repeat(shrink):
     assert (spec.cluster, spec.docker.version, spec.fail_fast, spec.no_keep_data) == ("docker", "v8.1.2", True, True)
     assert "private-" not in repr(spec)
     assert ".invalid" not in repr(spec)
+
+
+def test_the_repeats_of_a_broken_rule_record_and_count_only_that_rule(shrink, failed, tmp_path):
+    def having(rule):
+        return replace(failed, results=Results(stage="judged", valid=True, rules=rules_with(rule)))
+
+    same = having(broken("safe-ts"))
+    failed.folder.write_json(tmp_path / "run" / "results.json", same.results)
+    assert shrink([having(FORGOTTEN), KeyboardInterrupt()])[0] == 130
+    code, _, specs = shrink([same, KeyboardInterrupt()])
+    assert code == 1
+    assert all(spec.record_messages and "raft" not in spec.nemesis for spec in specs)
 
 
 def test_three_errors_in_a_row_end_the_search(shrink):

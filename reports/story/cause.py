@@ -1,0 +1,46 @@
+"""Finds the broken rule that is the likely cause of a story's anomaly."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final, NamedTuple
+
+from quorumquake.harness.core.rules import Breach, BrokenRule
+from quorumquake.harness.core.text import instant
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.reports.story.model import Story
+
+_RELATIONS: Final = ("", "in the same region", "on the same key", "for one of these transactions")  # ever closer
+
+
+class Place(NamedTuple):
+    """Where an anomaly happened, as far as the evidence says."""
+
+    regions: Collection[int] = ()
+    key: bytes | None = None
+
+
+def add_cause(story: Story, anomaly: Anomaly, place: Place, broken: Sequence[BrokenRule]) -> None:
+    """Give a story the closest breach that did not come after its anomaly; of equally close ones, the last."""
+    # A read can miss a write that commits later, so the anomaly lasts until its transactions have ended.
+    ends = [anomaly.end_ns, *(txn.end_ns for txn in story.transactions if txn.outcome == "ok")]
+    until = max(filter(None, ends), default=None)
+    if anomaly.rule or until is None:
+        return
+    starts = {txn.start_ts for txn in story.transactions if txn.start_ts}
+
+    def closeness(rule: BrokenRule, breach: Breach) -> int:
+        if breach.start_ts in starts:
+            return 3
+        if rule.cause:  # the forgotten lock is frequent, and concerns only its own transaction
+            return 0
+        return 2 if place.key and breach.key.lower() == place.key.hex() else int(breach.region in place.regions)
+
+    found = [
+        (rule, each) for rule in broken for each in rule.breaches if each.time_ns <= until and closeness(rule, each)
+    ]
+    if found:
+        rule, breach = max(found, key=lambda pair: (not pair[0].cause, closeness(*pair), pair[1].time_ns))
+        where = f"{_RELATIONS[closeness(rule, breach)]}, at {instant(breach.time_ns)}"
+        story.cause = " ".join([f"The rule {rule.label} was broken {where}. That is the likely cause.", *rule.doubts()])
+        story.breach = breach
