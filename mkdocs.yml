@@ -65,6 +65,7 @@ nav:
       - how-to/ci.md
       - how-to/releases.md
       - how-to/known.md
+      - how-to/broken-rules.md
   - Test your cluster:
       - how-to/own-cluster.md
       - how-to/kubernetes.md
