@@ -8,7 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from quorumquake.checkers.rules.checker import check_rules
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.history.message_record import MessageRecord
+from quorumquake.harness.history.store_message import LOST, PASSED
 from tests.support.docker.shell import SMALLEST
 
 pytestmark = pytest.mark.long
@@ -48,6 +51,18 @@ def relay_of(parent):
     raise AssertionError("the run has no relay")
 
 
+def assert_recorded_until_the_kill(record):
+    messages = [message for batch in record.batches() for message in batch.messages]
+    [gap] = record.gaps()
+    assert "no end mark" in gap
+    times = [each.time for each in messages]
+    assert times == sorted(times)
+    assert times[0] < 0 < times[-1]
+    assert {("snapshot", PASSED), ("vote", PASSED), ("heartbeat", LOST)} <= {(m.type, m.fate) for m in messages}
+    assert {"split", "change-members"} <= {entry.command.kind for each in messages for entry in each.entries}
+    assert not check_rules(record.batches(), None).broken
+
+
 def test_a_message_triggers_a_verified_partition_and_the_end_of_the_relay_is_our_failure(shell):
     (shell.folder / "raft.toml").write_text(SCENARIO)
     run = shell.start("run", "--scenario", "raft.toml", *SMALLEST, *shell.images)
@@ -59,3 +74,4 @@ def test_a_message_triggers_a_verified_partition_and_the_end_of_the_relay_is_our
     assert run.returncode == ExitCode.ENVIRONMENT, output
     assert "relay of Raft messages has ended" in output
     assert shell.clusters() == []
+    assert_recorded_until_the_kill(MessageRecord(shell.newest()))

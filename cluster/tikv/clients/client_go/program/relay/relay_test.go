@@ -80,7 +80,7 @@ func newStage(t *testing.T) *stage {
 		for frame := []byte{}; in.RecvMsg(&frame) == nil; {
 			s.arrived <- frame
 		}
-		return in.SendMsg([]byte("done"))
+		return in.SendMsg([]byte{})
 	})
 	go server.Serve(receiver)
 	t.Cleanup(server.Stop)
