@@ -103,6 +103,7 @@ nav:
       - reference/run-folder.md
       - reference/searches.md
       - reference/request-trace.md
+      - reference/message-record.md
       - reference/evidence.md
       - reference/reach.md
       - reference/performance.md

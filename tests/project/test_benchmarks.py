@@ -21,6 +21,7 @@ SMALL = {
     "bench_peers": ["--alone", "--tries", "1", "--only", "registers in", "200"],
     "bench_memory": ["200", "queue"],
     "bench_recorder": ["200"],
+    "bench_recording": ["10"],
     "bench_registers": ["200:5:4"],
     "bench_simulation": ["--run", "all faults, 75 op/s", "--time-limit", "2", "1"],
     "bench_streaming": ["500"],
