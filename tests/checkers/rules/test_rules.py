@@ -1,4 +1,4 @@
-"""The rules of Raft and Percolator, on constructed records."""
+"""The rules of Raft and Percolator, on constructed records and on a real one."""
 
 import random
 from pathlib import Path
@@ -9,6 +9,7 @@ from quorumquake.checkers.rules import checker
 from quorumquake.checkers.rules.catalogue import OF_RAFT, OF_REGIONS, RULES
 from quorumquake.checkers.rules.checker import check_rules
 from quorumquake.harness.core.rules import FORGOTTEN_LOCK, RuleCount
+from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.store_message import Batch
@@ -71,6 +72,27 @@ def test_a_near_case_breaks_no_rule_whatever_the_record_lacks(case, twist, trace
     assert check_rules(wire.batches, trace).broken == []
     for seed in range(60):
         assert check_rules(with_gaps(wire.batches, seed), trace).broken == [], seed
+
+
+@pytest.fixture(scope="module")
+def deep_run():
+    """Three minutes of the unchanged TiKV 8e964719, with elections, splits, merges, snapshots and a power loss."""
+    return list(MessageRecord(RunFolder(Path(__file__).parent / "deep-run")).batches())
+
+
+def test_a_real_record_has_only_the_forgotten_lock(deep_run):
+    results = check_rules(deep_run, None)
+    assert [(each.rule, each.cause, each.count) for each in results.broken] == [("safe-ts", FORGOTTEN_LOCK, 1)]
+    assert [rule for rule in RULES if not results.counts[rule].checked] == ["read-index", "commit-above-reads"]
+    assert not any(results.counts[rule].undecided for rule in (*OF_REGIONS, "min-commit-ts", "safe-ts"))
+
+
+@pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 40), marks=pytest.mark.long)])
+def test_gaps_in_a_real_record_break_no_further_rule(deep_run, seeds):
+    for seed in seeds:
+        broken = check_rules(with_gaps(deep_run, seed), None).broken
+        found = {(each.rule, breach.start_ts) for each in broken for breach in each.breaches}
+        assert found <= {("safe-ts", 471524242737332225)}, seed
 
 
 def test_the_forgotten_lock_has_its_messages_in_order():
