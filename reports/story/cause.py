@@ -44,3 +44,7 @@ def add_cause(story: Story, anomaly: Anomaly, place: Place, broken: Sequence[Bro
         where = f"{_RELATIONS[closeness(rule, breach)]}, at {instant(breach.time_ns)}"
         story.cause = " ".join([f"The rule {rule.label} was broken {where}. That is the likely cause.", *rule.doubts()])
         story.breach = breach
+        if rule.count > len(rule.breaches) and breach.start_ts not in starts:
+            story.cause += (
+                f" Only {len(rule.breaches)} of its {rule.count:,} breaches were kept, so another may be closer."
+            )

@@ -17,8 +17,13 @@ PACKAGES = ("harness", "workloads", "nemesis", "checkers", "cluster", "examples"
 TERMS = {"batch-get", "client-go", "client-kill", "insufficient-funds", "lock-timeout", "old-snapshot", "one-phase",
          "one-phase-put", "own-order", "resolved-ts", "reverse-scan", "safe-ts", "safe-ts-get", "tikv-client",
          "two-phase"}  # fmt: skip
-# These report no anomaly themselves. Their names are those of the tap's rules, and of shipped findings and steps.
-OTHER_NAMES = ("checkers/library/breach_rules.py", "checkers/library/call_rules.py", "checkers/shipped/")
+# These report no anomaly themselves. Their names are those of rules, and of shipped findings and steps.
+OTHER_NAMES = (
+    "checkers/library/breach_rules.py",
+    "checkers/library/call_rules.py",
+    "checkers/rules/",
+    "checkers/shipped/",
+)
 
 
 def texts(node):

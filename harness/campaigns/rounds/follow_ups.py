@@ -34,8 +34,14 @@ _OF_ATOMICITY: Final = (
     Exposure("leader", "bank", "requests"),
     Exposure("leader", "append", "client-kill"),
 )
+_OF_READ_INDEX: Final = (
+    Exposure("follower"),
+    Exposure("follower", "register"),
+    Exposure("follower", "register", "delay"),
+)
 _EXPOSURES: Final = dict.fromkeys(OF_TRANSACTIONS, _OF_ATOMICITY) | {
-    "read-index": (Exposure("follower"), Exposure("follower", "register"), Exposure("follower", "register", "delay")),
+    "read-index": _OF_READ_INDEX,
+    "read-index-term": _OF_READ_INDEX,
     "safe-ts": (Exposure("safe-ts"), Exposure("safe-ts", "register"), Exposure("safe-ts", "bank", "requests")),
 }
 
