@@ -104,6 +104,7 @@ nav:
       - reference/searches.md
       - reference/request-trace.md
       - reference/message-record.md
+      - reference/rules.md
       - reference/evidence.md
       - reference/reach.md
       - reference/performance.md

@@ -11,7 +11,8 @@ from quorumquake.checkers.rules.wording import client_key, message_line
 from quorumquake.harness.core.rules import Breach, BrokenRule, RuleCount, RuleResults, Sighting
 from quorumquake.harness.history.store_message import Message
 
-_KEPT: Final = 50  # breaches of one rule and cause
+_KEPT: Final = 200  # breaches of one rule and cause
+_KEPT_OF_ONE: Final = 4  # of those, for one transaction
 
 
 class Cases:
@@ -47,11 +48,12 @@ class Cases:
             return
         self._reported.add((rule, explanation))
         self._broken[cause, rule] += 1
-        if self._broken[cause, rule] <= _KEPT:
+        kept = self._breaches[cause, rule]
+        # A large transaction must leave room for the breaches of others.
+        if len(kept) < _KEPT and (not start_ts or sum(each.start_ts == start_ts for each in kept) < _KEPT_OF_ONE):
             lines = dict.fromkeys(message_line(each) if isinstance(each, Message) else each for each in evidence)
             ordered = sorted(lines, key=lambda line: line.time_ns)
-            breach = Breach(explanation, region, ordered[-1].time_ns, ordered, client_key(key).hex(), start_ts)
-            self._breaches[cause, rule].append(breach)
+            kept.append(Breach(explanation, region, ordered[-1].time_ns, ordered, client_key(key).hex(), start_ts))
 
     def results(self, messages: int) -> RuleResults:
         """Return the counts and the breaches of the rules that are not left out."""

@@ -45,7 +45,7 @@ class BrokenRule(msgspec.Struct, frozen=True):
     Attributes:
         rule: its name in docs/reference/rules.md.
         cause: ``FORGOTTEN_LOCK`` if the record proves that cause; otherwise empty.
-        count: the number of breaches. ``breaches`` has up to 50 of them, and at least one.
+        count: the number of breaches. ``breaches`` has up to 200 of them, and at least one.
         recognised: the shipped finding with this cause.
         may_be_of_library: whether the run's client library, instead of TiKV, can have broken the rule.
         exceeds_assumptions: whether the run had faults that TiKV does not promise to survive.

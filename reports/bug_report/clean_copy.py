@@ -195,6 +195,6 @@ def _clean_shrunk(path: Path, out: BinaryIO) -> None:
 
 
 def _copy_unchanged(path: Path, out: BinaryIO) -> None:
-    """Copy a trace, a record of messages or a program. They have only the harness's own keys and values."""
+    """Copy a trace, a record of messages or a program. They have no keys or values of a user's cluster."""
     with open_regular(path) as file:
         shutil.copyfileobj(file, out)

@@ -9,10 +9,11 @@ from quorumquake.checkers.rules import checker
 from quorumquake.checkers.rules.catalogue import OF_RAFT, OF_REGIONS, RULES
 from quorumquake.checkers.rules.checker import check_rules
 from quorumquake.harness.core.rules import FORGOTTEN_LOCK, RuleCount
+from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.store_message import Batch
+from quorumquake.harness.history.store_message import Batch, Write
 from quorumquake.harness.history.trace_file import Block, append_block
 from tests.support import rule_cases
 from tests.support.request_traces import write_trace
@@ -147,6 +148,15 @@ def test_an_unknown_format_leaves_rules_out_by_name(kind, checked):
     results = check_rules(raft.wire.batches, None)
     assert (set(results.counts), set(results.left_out)) == (set(checked), set(RULES) - set(checked))
     assert [each.rule for each in results.broken] == ["one-leader"]
+
+
+def test_a_large_transaction_leaves_room_for_later_breaches():
+    raft = Raft(Wire())
+    raft.announce(20)
+    raft.apply(writes=tuple(Write(encode_key(b"%d" % key), 11, "P", 10) for key in range(300)))
+    raft.commit(A, 12, 13)
+    [broken] = check_rules(raft.wire.batches, None).broken
+    assert (broken.count, [each.start_ts for each in broken.breaches]) == (301, [10, 10, 10, 10, 12])
 
 
 def test_a_long_record_is_checked_in_parts(monkeypatch):

@@ -1,7 +1,6 @@
 package packed
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -12,7 +11,8 @@ const (
 	spareDiskBytes = 512 << 20 // stay free, because a run fails if its history finds no room
 )
 
-var ErrFileIsFull = errors.New("the file has reached its size limit")
+// ErrFileIsFull says that a file has reached FileBytes.
+const ErrFileIsFull = syscall.EFBIG
 
 // AppendIfRoom appends a block to a file, unless the file is full or its disk nearly so.
 func AppendIfRoom(path string, block []byte) error {
