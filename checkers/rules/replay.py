@@ -20,13 +20,13 @@ class HeldLock(NamedTuple):
     """The lock on a key, and the entry that wrote it last.
 
     Attributes:
-        foreign_rollback: the first entry that rolled another transaction back on this key, and left the lock.
-        safe_before: the safe timestamp of the key before that entry.
+        foreign_rollbacks: the entries that rolled another transaction back on this key, and left the lock.
+        safe_before: the safe timestamp of the key before the first of them.
     """
 
     lock: Lock
     logged: Logged
-    foreign_rollback: Logged | None = None
+    foreign_rollbacks: tuple[Logged, ...] = ()
     safe_before: int = 0
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final
 
@@ -37,6 +38,7 @@ class Transactions:
         self._undecided = cases.undecided
         self._records: dict[tuple[bytes, int], tuple[Write, Logged]] = {}  # of commits, by key and commit timestamp
         self._first_commits: dict[int, tuple[Write, Logged]] = {}  # by start_ts
+        self._applied: dict[int, dict[int, Logged]] = defaultdict(dict)  # by region and index
         self._primaries: dict[int, bytes] = {}
         self._rollbacks: dict[tuple[bytes, int], Logged] = {}  # also those that were removed later
 
@@ -47,6 +49,7 @@ class Transactions:
             if not step.is_current:
                 self._forget(command, state)
                 continue
+            self._applied[logged.message.region][logged.entry.index] = logged
             for write in command.writes:
                 self._write(write, logged, state)
             for lock in command.locks:
@@ -131,9 +134,9 @@ class Transactions:
     def _roll_back(self, write: Write, logged: Logged, state: RegionState) -> None:
         key, held = write.key, state.locks.get(write.key)
         if held and held.lock.start_ts != write.start_ts:
-            if held.foreign_rollback is None:
-                claim = state.claim_on(key)
-                state.locks[key] = held._replace(foreign_rollback=logged, safe_before=claim.safe_ts if claim else 0)
+            if not held.foreign_rollbacks and (claim := state.claim_on(key)):
+                held = held._replace(safe_before=claim.safe_ts)
+            state.locks[key] = held._replace(foreign_rollbacks=(*held.foreign_rollbacks, logged))
         elif write.is_protected or (held and held.lock.primary != key):
             self._held["rollback-protected"] += 1
         elif Lock(key) in logged.entry.command.locks:
@@ -175,15 +178,21 @@ class Transactions:
             f"committed at {write.ts} by entry {logged.entry.index}, although the leader of region {claim.region} "
             f"announced {claim.safe_ts} as safe at index {claim.index}"
         )
-        if held and held.foreign_rollback and held.safe_before < write.ts:
+        if held and held.safe_before < write.ts and (rollback := self._rollback_behind(claim, held)):
             what += ". Before that, another transaction was rolled back on this key, and the lock stayed"
             prewrite = self.prewrites.get((write.key, write.start_ts), held.logged)
-            self._breach("safe-ts", write, logged, what, prewrite, held.foreign_rollback, claim, cause=FORGOTTEN_LOCK)
+            self._breach("safe-ts", write, logged, what, prewrite, rollback, claim, cause=FORGOTTEN_LOCK)
         elif held:
             self._breach("safe-ts", write, logged, what, held.logged, claim)
         else:
             how = "It committed in one phase" if logged.entry.command.is_one_phase else "The record lacks its lock"
             self._breach("safe-ts", write, logged, f"{what}. {how}", claim)
+
+    def _rollback_behind(self, claim: Message, held: HeldLock) -> Logged | None:
+        """Return the rollback that made a leader forget the lock before it computed this safe timestamp."""
+        last = self._applied[claim.region].get(claim.index)
+        earlier = (each for each in held.foreign_rollbacks if each.entry.index <= claim.index)
+        return next((each for each in earlier if last and _tracker(each) == _tracker(last)), None)
 
     def _check_primaries(self) -> None:
         for start_ts, (write, logged) in self._first_commits.items():
@@ -212,6 +221,11 @@ class Transactions:
         evidence = [each.line(key) if isinstance(each, Logged) else each for each in (*before, logged)]
         text = f"On {key_name(key)}, transaction {start_ts} {what}."
         self._cases.breach(rule, logged.message.region, text, evidence, key=key, start_ts=start_ts, cause=cause)
+
+
+def _tracker(logged: Logged) -> tuple[int, int, int]:
+    """Identify the list of locks that an entry changes. A leader reads them anew in each term and for each version."""
+    return logged.message.region, logged.entry.term, logged.entry.command.version
 
 
 def _position(logged: Logged) -> tuple[int, int]:

@@ -11,6 +11,7 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.reports.story.model import Story
 
 _RELATIONS: Final = ("", "in the same region", "on the same key", "for one of these transactions")  # ever closer
+_NO_KNOWN_HARM: Final = "We have never seen this known bug harm a client by itself, so look for a second cause."
 
 
 class Place(NamedTuple):
@@ -42,7 +43,8 @@ def add_cause(story: Story, anomaly: Anomaly, place: Place, broken: Sequence[Bro
     if found:
         rule, breach = max(found, key=lambda pair: (not pair[0].cause, closeness(*pair), pair[1].time_ns))
         where = f"{_RELATIONS[closeness(rule, breach)]}, at {instant(breach.time_ns)}"
-        story.cause = " ".join([f"The rule {rule.label} was broken {where}. That is the likely cause.", *rule.doubts()])
+        weight = _NO_KNOWN_HARM if rule.cause else "That is the likely cause."
+        story.cause = " ".join([f"The rule {rule.label} was broken {where}.", weight, *rule.doubts()])
         story.breach = breach
         if rule.count > len(rule.breaches) and breach.start_ts not in starts:
             story.cause += (

@@ -70,6 +70,15 @@ def test_the_closest_earlier_breach_is_the_likely_cause(finding, found, named):
     assert ("likely cause" in render_report(results, finding.history(), folder=finding.folder)) == bool(named)
 
 
+def test_a_forgotten_lock_is_named_but_is_no_likely_cause(finding):
+    rules = rules_with(broken("safe-ts", "forgotten-lock", start_ts=START_TS))
+    results = msgspec.structs.replace(finding.results(), rules=rules)
+    finding.results = lambda: results
+    cause = finding.story(ASYNC, request("Get", 303)).cause
+    assert "forgotten-lock" in cause
+    assert "likely cause" not in cause
+
+
 CAUSES = {
     "not to have included this read": ([request("Get", 200), ASYNC], []),
     "seems to have passed the lock": ([ASYNC, request("Get", 303)], []),

@@ -114,10 +114,11 @@ def test_the_forgotten_lock_has_its_messages_in_order():
     ]
 
 
-@pytest.mark.parametrize(("order", "key"), [("lrs", B), ("rls", A), ("lsrs", A)])
+@pytest.mark.parametrize(("order", "key"), [("lrs", B), ("rls", A), ("lsrs", A), ("lrews", A), ("lrvws", A)])
 def test_a_rollback_that_is_not_the_cause_hides_no_breach(order, key):
     raft = Raft(Wire())
     steps = {"l": lambda: raft.prewrite(A, 10), "r": lambda: raft.roll_back(key, 8), "s": lambda: raft.announce(20)}
+    steps |= {"e": lambda: raft.elect(2), "v": lambda: raft.split(2, A), "w": raft.apply}
     for step in order:
         steps[step]()
     raft.commit(A, 10, 15)
