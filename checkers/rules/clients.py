@@ -107,7 +107,7 @@ class ClientKnowledge:
                     continue
                 text = (
                     f"Peer {response.receiver} of region {region} got the read index {response.index}, although "
-                    f"{witness} knew before its request that entry {index} was committed."
+                    f"{witness} knew before the peer asked that entry {index} was committed."
                 )
                 cases.breach("read-index", region, text, [*evidence, request, response])
 

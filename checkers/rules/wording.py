@@ -27,8 +27,9 @@ def key_name(stored: bytes) -> str:
 
 def message_line(message: Message) -> Sighting:
     """Describe a message by the fields that matter for its type."""
-    facts = "".join(f", {fact}" for fact in _facts(message))
-    text = f"{message.type} of peer {message.sender}, term {message.term}{facts}{_FATES.get(message.fate, '')}"
+    term = [f"term {message.term}"] if message.term else []
+    text = ", ".join([f"{message.type} of peer {message.sender}", *term, *_facts(message)])
+    text += _FATES.get(message.fate, "")
     return Sighting(message.time, f"{message.link} region {message.region}: {text}")
 
 
