@@ -58,7 +58,7 @@ _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leadi
 
 _PROGRAMS_EVERY: Final = 6  # rounds; about that share of TiKV's past bugs needed only the transactional API
 # Any other option asks for a workload.
-_FIT_PROGRAMS: Final = {*SERVERS, *OF_RULES, "client-anomalies", "known", "only-new"}
+_FIT_PROGRAMS: Final = {*SERVERS, *OF_RULES, "client-anomalies", "known", "only-new", "no-keep-data"}
 
 _OUTAGE_EVERY: Final = 3  # rounds
 _FOCUS_EVERY: Final = 3  # rounds

@@ -229,6 +229,7 @@ def _run_workload(order: RoundOrder, scratch: str) -> Round:
 def _run_programs(order: RoundOrder, scratch: str) -> Round:
     """Carry out a round of ``fuzz`` below ``scratch``."""
     options = _given_to(order)
+    options.pop("no-keep-data", None)  # programs keep none
     options |= {"seed": order.recipe.seed, "time-limit": float(order.length_s), "out": scratch}
     try:
         outcome = ProgramTrial(None, _OF_PROGRAMS | options, order.accepted, will_move=True).carry_out()

@@ -104,7 +104,7 @@ def test_only_rounds_that_record_get_the_options(nemesis, asks, expected):
 
 
 def test_the_options_do_not_narrow_the_search_and_fail_needs_a_check():
-    tally = search_after(given={"broken-rules": "fail", "record-messages": True})
+    tally = search_after(given={"broken-rules": "fail", "record-messages": True, "no-keep-data": True})
     assert drawn(tally, 12) == drawn(search_after(), 12)
     assert code_of_search(tally) == ExitCode.VALID
     tally.rounds[0].rule_checks = 0
