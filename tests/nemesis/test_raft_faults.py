@@ -227,6 +227,7 @@ def test_mistakes_in_a_scenario(kind, given, said):
 
 def test_the_relay_has_the_same_names_of_messages():
     source = (CLIENT.sources / "relay" / "messages.go").read_text()
+    source += (CLIENT.sources / "transcript" / "lines.go").read_text().partition("type line struct")[0]
     assert set(re.findall(r'"([a-z-]+)"', source)) == set(MESSAGE_NAMES)
 
 

@@ -220,6 +220,13 @@ TRIALS = {
     "rust-2pc": Run(f"{_RUST} --commit two-phase", needs=(local_engine, rust)),
     "rust-async": Run(f"{_RUST} --commit async", needs=(local_engine, rust)),
     "rust-1pc": Run(f"{_RUST} --commit one-phase", needs=(local_engine, rust)),
+    "safe-ts": Run(
+        "quorumquake run bank --cluster docker --deep --time-limit 3m --broken-rules fail",
+        ExitCode.ANOMALY,
+        "broken-rule",
+        (local_engine,),
+        is_finding=True,
+    ),
     "pd-power-loss": Run(
         "quorumquake run register --cluster docker --nemesis power-loss --seed 95 --time-limit 30",
         ExitCode.ANOMALY,
@@ -239,6 +246,14 @@ TRIALS = {
         ExitCode.ANOMALY,
         "repeated-write",
         also=tikv_not_blamed,
+        is_finding=True,
+    ),
+    "range-panic": Run(
+        "quorumquake run append --cluster docker --deep --locks fair --api-version 2 --keyspace k1 "
+        "--seed 4 --time-limit 45",
+        ExitCode.ANOMALY,
+        "server-crash",
+        (local_engine,),
         is_finding=True,
     ),
     "rust-denies": Run(
