@@ -174,6 +174,10 @@ class Transactions:
         if claim is None or write.ts > claim.safe_ts:
             (self._held if claim else self._undecided)["safe-ts"] += 1
             return
+        if not logged.entry.command.is_one_phase and (held is None or held.lock.is_pipelined):
+            # A store passes the locks of a pipelined transaction on purpose, once it knows the outcome.
+            self._undecided["safe-ts"] += 1
+            return
         what = (
             f"committed at {write.ts} by entry {logged.entry.index}, although the leader of region {claim.region} "
             f"announced {claim.safe_ts} as safe at index {claim.index}"
@@ -185,8 +189,7 @@ class Transactions:
         elif held:
             self._breach("safe-ts", write, logged, what, held.logged, claim)
         else:
-            how = "It committed in one phase" if logged.entry.command.is_one_phase else "The record lacks its lock"
-            self._breach("safe-ts", write, logged, f"{what}. {how}", claim)
+            self._breach("safe-ts", write, logged, f"{what}. It committed in one phase", claim)
 
     def _rollback_behind(self, claim: Message, held: HeldLock) -> Logged | None:
         """Return the rollback that made a leader forget the lock before it computed this safe timestamp."""

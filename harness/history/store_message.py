@@ -58,6 +58,7 @@ class Lock(msgspec.Struct, array_like=True, gc=False):
     for_update_ts: int = 0
     min_commit_ts: int = 0
     is_async: bool = False
+    is_pipelined: bool = False
 
 
 class Write(msgspec.Struct, array_like=True, gc=False):

@@ -293,8 +293,9 @@ def one_phase_commit_below_a_scan(raft, twist):
     raft.apply(writes=(Write(A, 20, "P", 10),), is_one_phase=True)
 
 
-@breaks("safe-ts", "above", "only a lock", "index covers it")
+@breaks("safe-ts", "above", "only a lock", "index covers it", "pipelined")
 def commit_at_a_safe_timestamp(raft, twist):
+    raft.prewrite(A, 10, is_pipelined=twist == "pipelined")
     raft.commit(A, 10, 20 + (twist == "above"), "L" if twist == "only a lock" else "D")
     raft.announce(20, raft.index - (twist != "index covers it"))
 
@@ -304,6 +305,7 @@ def commit_below_the_claim_of_a_parent(raft, twist):
     raft.announce(5 if twist else 20)
     child = raft.split(2, M)
     raft.announce(20)
+    child.prewrite(A, 10)
     child.commit(A, 10, 15)
 
 
@@ -314,4 +316,4 @@ def commit_below_the_claim_of_a_source(raft, twist):
     raft.absorb(source, b"", M)
     if twist == "old claim with the new epoch":
         raft.announce(20, raft.index - 1)
-    raft.commit(A, 10, 15)
+    raft.apply(writes=(Write(A, 15, "P", 10),), is_one_phase=True)

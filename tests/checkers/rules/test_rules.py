@@ -154,7 +154,8 @@ def test_an_unknown_format_leaves_rules_out_by_name(kind, checked):
 def test_a_large_transaction_leaves_room_for_later_breaches():
     raft = Raft(Wire())
     raft.announce(20)
-    raft.apply(writes=tuple(Write(encode_key(b"%d" % key), 11, "P", 10) for key in range(300)))
+    raft.apply(writes=tuple(Write(encode_key(b"%d" % key), 11, "P", 10) for key in range(300)), is_one_phase=True)
+    raft.prewrite(A, 12)
     raft.commit(A, 12, 13)
     [broken] = check_rules(raft.wire.batches, None).broken
     assert (broken.count, [each.start_ts for each in broken.breaches]) == (301, [10, 10, 10, 10, 12])

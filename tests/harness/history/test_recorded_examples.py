@@ -55,7 +55,7 @@ def test_an_append_has_its_entries_until_it_is_released(batches):
 
 def test_locks_and_write_records(batches):
     locks = (
-        Lock(b"k", "P", 100, PRIMARY, for_update_ts=101, min_commit_ts=102, is_async=True),
+        Lock(b"k", "P", 100, PRIMARY, for_update_ts=101, min_commit_ts=102, is_async=True, is_pipelined=True),
         Lock(b"shared", "H"),
         Lock(b"newer", "S", 100, PRIMARY),
         Lock(b"k"),

@@ -17,7 +17,7 @@ type lock struct {
 	key, primary                      []byte
 	kind                              string
 	startTS, forUpdateTS, minCommitTS uint64
-	isAsync                           bool
+	isAsync, isPipelined              bool
 }
 
 type write struct {
@@ -55,7 +55,9 @@ func parseLock(key, value []byte) (lock, bool) {
 		case 'l': // the last change
 			in.fixed()
 			in.varint()
-		case 't', 'g': // the size and the generation
+		case 'g': // the generation
+			l.isPipelined = in.fixed() > 0
+		case 't': // the size
 			in.fixed()
 		case 's': // the source
 			in.varint()
@@ -107,8 +109,8 @@ func parseWrite(key, value []byte) (write, bool) {
 }
 
 func appendLock(v packed.Values, l lock) packed.Values {
-	v = v.Array(7).Bytes(l.key).Text(l.kind).Numbers(l.startTS)
-	return v.Bytes(l.primary).Numbers(l.forUpdateTS, l.minCommitTS).Flag(l.isAsync)
+	v = v.Array(8).Bytes(l.key).Text(l.kind).Numbers(l.startTS)
+	return v.Bytes(l.primary).Numbers(l.forUpdateTS, l.minCommitTS).Flag(l.isAsync).Flag(l.isPipelined)
 }
 
 func appendWrite(v packed.Values, w write) packed.Values {
