@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from quorumquake.checkers.rules.applied import RAISE_VERSION
 from quorumquake.checkers.rules.evidence import Cases
 from quorumquake.checkers.rules.group import Group, Logged, MergeStart
 from quorumquake.harness.core.rules import Sighting
@@ -23,7 +24,7 @@ from quorumquake.harness.history.store_message import (
 
 Configurations = Mapping[tuple[int, int], set[Members]]  # the possible members, by region and conf_ver
 
-_CHANGES: Final = ("change-members", "split", "prepare-merge", "commit-merge", "rollback-merge")
+_CHANGES: Final = ("change-members", *RAISE_VERSION)
 _AFTER_JOINT: Final = {INCOMING: VOTER, DEMOTING: LEARNER}
 
 

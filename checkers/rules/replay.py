@@ -80,7 +80,7 @@ class RegionState:
 
 def replay(groups: Mapping[int, Group], logs: Iterable[Iterable[Step]]) -> Iterator[tuple[Step, RegionState]]:
     """Yield each committed write with the state before it. The caller applies it to the locks and rollbacks."""
-    states: dict[int, RegionState] = {}
+    states: dict[int, RegionState] = defaultdict(RegionState)
     sources: dict[tuple[int, int], RegionState] = defaultdict(RegionState)  # of merges, by region and index
     waiting = {region: sorted(each.claims.values(), key=lambda claim: -claim.index) for region, each in groups.items()}
     # After a gap, a region may get its turn before the one that hands keys to it. It then knows nothing of them.
@@ -88,7 +88,7 @@ def replay(groups: Mapping[int, Group], logs: Iterable[Iterable[Step]]) -> Itera
         region, index, command = step.logged.message.region, step.logged.entry.index, step.logged.entry.command
         if step.follows_hole or command.kind == "bulk":
             states[region] = RegionState(widened_at=index - 1)
-        state = states.get(region) or states.setdefault(region, RegionState())
+        state = states[region]
         if step.is_current and command.kind in ("write", "split", "prepare-merge", "commit-merge"):
             _adopt_claims(state, waiting[region], index, command.version)
         if command.kind == "write":

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal, NamedTuple, Protocol
+from typing import Final, Literal, NamedTuple, Protocol, get_args
 
 import msgspec
 
-MESSAGE_TYPES: Final = (
-    "append", "append-response", "heartbeat", "heartbeat-response", "pre-vote", "pre-vote-response", "vote",
-    "vote-response", "read-index", "read-index-response", "snapshot", "transfer-leader", "timeout-now", "transfer-vote",
-    "check-leader", "other",
-)  # fmt: skip
+from quorumquake.harness.history.store_message import MessageType
+
+# The relay records the answer to a CheckLeader, but no rule can name it.
+MESSAGE_TYPES: Final = tuple(name for name in get_args(MessageType) if name != "check-leader-response")
 # An ``append`` also has these names if one of its entries changes the region in that way.
 CARRIED_CHANGES: Final = ("split", "prepare-merge", "commit-merge", "rollback-merge", "change-members")
 MESSAGE_NAMES: Final = (*MESSAGE_TYPES, *CARRIED_CHANGES)

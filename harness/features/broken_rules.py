@@ -66,7 +66,7 @@ def _check_record(folder: RunFolder, warnings: list[str]) -> RuleResults | None:
         record = MessageRecord(folder)
         if not record.exists:
             return None
-        rules = check_rules(record.batches(), RequestTrace(folder) or None)
+        rules = check_rules(record.batches(), RequestTrace(folder))
         return replace(rules, gaps=[*rules.gaps, *record.gaps()])
     except Exception as error:  # noqa: BLE001 (the verdict on the history stands without the rules)
         crash = f"The check of the rules crashed: {type(error).__name__}: {printable(str(error))}."
