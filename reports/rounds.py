@@ -16,6 +16,7 @@ from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
 from quorumquake.reports.findings import ListedFinding, add_finding_lines
 from quorumquake.reports.known import KnownEntry
 from quorumquake.reports.search_overview import SearchOverview
+from quorumquake.reports.search_progress import RoundProgress, trend, workload_shares
 from quorumquake.reports.terminal import Page
 
 
@@ -83,6 +84,8 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         recorded_rounds: how many rounds have recorded the messages between their stores.
         messages: the number of these messages.
         rule_checks: how many cases of the rules they have decided.
+        progress: the rounds in the order in which they ended, each with the number of states that it added.
+        report: the path of the search's page; empty if there is none.
     """
 
     folder: str
@@ -102,6 +105,8 @@ class RoundsSummary(msgspec.Struct, frozen=True):
     recorded_rounds: int = 0
     messages: int = 0
     rule_checks: int = 0
+    progress: list[RoundProgress] = []
+    report: str = ""
 
 
 def round_numbers(numbers: list[int]) -> str:
@@ -118,6 +123,7 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     if total_s := summary.testing_s + summary.overhead_s:
         share = f"{summary.overhead_s / total_s:.0%}"
         facts["time"] = f"{length(round(total_s * SECOND))}, of which {share} for starting, stopping and checking"
+        facts["load"] = workload_shares(summary.progress)
         facts["faults"] = ", ".join(f"{times:,} {kind}" for kind, times in summary.faults.items()) or "none"
         events = [f"{times:,} {row}" for row, times in summary.reached.items()]
         facts["reached"] = ", ".join([count(summary.states, "state"), *events])
@@ -125,7 +131,9 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     if summary.untested:
         facts["untested"] = ", ".join(summary.untested)
     known = [_totals(each) for each in summary.known]
-    return SearchOverview(summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known)
+    return SearchOverview(
+        summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known, summary.progress
+    )
 
 
 def _rule_totals(summary: RoundsSummary) -> str:
@@ -162,6 +170,10 @@ def rounds_text(summary: RoundsSummary) -> str:
             page.entry("warning", warning)
     for name, text in overview.facts.items():
         page.entry(name, text)
+    if summary.progress:
+        page.entry("progress", trend(summary.progress))
+    if summary.report:
+        page.verbatim("report", summary.report)
     page.verbatim("continue", f"quorumquake explore --resume {shlex.quote(summary.folder)}")
     return page.text().rstrip("\n")
 

@@ -15,6 +15,7 @@ from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.reports.findings import ListedFinding, new_first
 from quorumquake.reports.html import render_page
 from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.reports.search_progress import RoundProgress, progress_section
 
 
 class SearchOverview(NamedTuple):
@@ -24,6 +25,7 @@ class SearchOverview(NamedTuple):
         folder: the folder of the search; empty if it has none.
         facts: further lines, by their labels.
         known: the entries of ``--known``, with what they have accepted in all trials.
+        progress: the rounds of a search on real servers.
     """
 
     folder: str
@@ -33,6 +35,7 @@ class SearchOverview(NamedTuple):
     findings: Sequence[ListedFinding]
     facts: Mapping[str, str]
     known: Sequence[AcceptedAnomaly] = ()
+    progress: Sequence[RoundProgress] = ()
 
     def outcomes(self) -> dict[str, RunOutcome]:
         """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
@@ -53,7 +56,10 @@ class SearchOverview(NamedTuple):
     def render(self, index: str) -> str:
         """Return the page for the folder of the search. ``index`` is the address of its runs' index, if it has one."""
         findings = [(each, self._link_to(each)) for each in new_first(self.findings)]
-        return render_page("search", self.headline, self.code, search=self, findings=findings, index=index)
+        progress = progress_section(self.progress) if self.progress else None
+        return render_page(
+            "search", self.headline, self.code, search=self, findings=findings, index=index, progress=progress
+        )
 
     def _link_to(self, finding: ListedFinding) -> str:
         folder = _report_folder(finding)

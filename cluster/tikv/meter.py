@@ -101,6 +101,7 @@ class StoreMeter:
 
     Attributes:
         shared: whether others may use the cluster, too.
+        on_page: receives each page of metrics that a store has served.
     """
 
     def __init__(
@@ -108,6 +109,7 @@ class StoreMeter:
     ) -> None:
         self.every_s = every_s
         self.shared = True
+        self.on_page: Callable[[bytes], None] = lambda _: None
         self._open_api = open_api
         self._name_at = name_at
         self._api: PdApi | None = None  # while it counts
@@ -208,6 +210,7 @@ class StoreMeter:
                         return None
         except (httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, TimeoutError):
             return None
+        self.on_page(bytes(content))
         page = MetricsPage(bytes(content))
         return page if page.counts() else None
 

@@ -169,7 +169,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
         cluster = _load("campaigns.tally").cluster_to_continue(Path(folder), cluster)
     if cluster == NEW_IN_DOCKER:
         return _load("campaigns.rounds.command").explore_in_docker(workload, typed, junit)
-    if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time") if name in typed]:
+    if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus") if name in typed]:
         raise UsageError(f"--{idle[0]} needs {DOCKER}")
     if workload is None and not folder:
         raise UsageError(f"name a WORKLOAD, or search a real TiKV with {DOCKER}")

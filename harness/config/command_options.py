@@ -106,6 +106,7 @@ class ExploreOptions(Output):
     round_time_s: float | None = docker_option(
         None, DURATION, "Length of each round in Docker. [default: four times its overhead, at least 90s]", off=None
     )
+    corpus: str = docker_option("", text("DIR"), "Learn from the earlier searches in this folder, and add this one.")
     resume: str = option("", text("DIR"), "Continue the search that has this folder.")
 
 

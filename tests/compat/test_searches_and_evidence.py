@@ -6,7 +6,7 @@ import re
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.rounds.draw import draw_recipe, usual_nemeses
+from quorumquake.harness.campaigns.rounds.draw import draw_next
 from quorumquake.harness.campaigns.rounds.summary import summarise_search
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import TALLY, read_tally
@@ -46,7 +46,9 @@ def test_a_search_keeps_its_rounds_and_draws_the_next_one(stored):
     summary = summarise_search(folder, tally, ExitCode.ANOMALY)
     assert summary.rounds == 25
     assert {"non-sequential", "server-crash", "stuck-call"} <= {finding.name for finding in summary.findings}
-    assert draw_recipe(tally, 26, usual_nemeses()).seed not in {each.recipe.seed for each in tally.rounds}
+    following = draw_next(tally)
+    assert following not in [each.recipe for each in tally.rounds]
+    assert (tally.drawn, following.workload) == (26, "bank")  # it has had only one round
 
 
 def test_a_folder_of_fuzz_keeps_its_finding(stored, tmp_path):

@@ -10,9 +10,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from quorumquake.harness.campaigns.batch import write_for_ci
+from quorumquake.harness.campaigns.folders import write_search_report
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
+from quorumquake.harness.campaigns.rounds.corpus import Corpus
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s
 from quorumquake.harness.campaigns.rounds.one_round import EngineSurvey, RoundOrder, round_spec, survey_engine
 from quorumquake.harness.campaigns.rounds.source import Rounds
@@ -65,6 +69,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             given = {name: value for name, value in typed.items() if name in FIXED_IN_ROUNDS}
             tally = RoundsTally(typed.get("seed", secrets.randbits(32)), workload, given)
         sample = _checked_sample(tally)
+        corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
         usable, tally.nemeses, tally.outages = survey(machines, sample)
         if folder is None:
@@ -73,10 +78,12 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         write_tally(folder, tally)
         say(f"exploring on {count(len(usable), 'Docker engine')}, seed {tally.seed}, recording to {folder}")
         say(f"faults to draw from: {', '.join(tally.nemeses) or 'none'}")
+        if corpus:
+            say(f"the corpus {options.corpus} has {count(len(corpus.rounds), 'round')} of earlier searches")
         codes = []
         is_stopped = False
         try:
-            source = Rounds(folder, tally, options.round_time_s, sample.accepted)
+            source = Rounds(folder, tally, options.round_time_s, sample.accepted, corpus)
             is_stopped = carry_out(source, usable, limits_of(options))
         except (EnvironmentFailure, OSError) as error:
             say(describe(error)[0])
@@ -85,9 +92,19 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             codes.append(ExitCode.INTERRUPTED)
         code = worst_code([*codes, code_of_search(tally)])
         summary = summarise_search(folder, tally, code, interrupted=is_stopped)
+        summary = msgspec.structs.replace(summary, report=_write_report(folder))
         show(as_json(summary) if options.format == "json" else rounds_text(summary))
         write_for_ci(rounds_overview(summary).outcomes(), junit_file)
     return code
+
+
+def _write_report(folder: Path) -> str:
+    """Write the page of the search, and return its path; empty after an error, which must not hide the findings."""
+    try:
+        return str(write_search_report(folder))
+    except (QuorumquakeError, OSError) as error:
+        say(f"the search has no report: {describe(error)[0]}")
+        return ""
 
 
 def limits_of(options: ExploreOptions) -> Limits:

@@ -21,16 +21,18 @@ import msgspec
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
+from quorumquake.harness.campaigns.rounds.choices import RAW
 from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
 from quorumquake.harness.campaigns.rounds.focus import focused_spec
 from quorumquake.harness.campaigns.rounds.outages import TURNS, outage_spec, possible_turns
+from quorumquake.harness.campaigns.rounds.states import recorded_states, watch_metrics
 from quorumquake.harness.campaigns.rounds.summary import Key, why_no_data
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round
 from quorumquake.harness.check.findings import failure_finding, findings_of, reported_findings
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.command_options import OF_RULES
 from quorumquake.harness.config.given_options import read_options
-from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, describe
 from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.interfaces import Watcher
@@ -38,7 +40,7 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.fault_table import OUTAGE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
-from quorumquake.harness.history.run_folder import SCENARIO
+from quorumquake.harness.history.run_folder import SCENARIO, RunFolder
 from quorumquake.harness.run.clusters import offer_of, settings_of
 from quorumquake.harness.run.fault_planning import outage_limit_s
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
@@ -111,6 +113,8 @@ def round_spec(order: RoundOrder) -> RunSpec:
     recipe = order.recipe
     given = _given_to(order)
     options = {**recipe.options, **given, **_IN_EVERY_ROUND}
+    if recipe.workload == RAW and given.keys().isdisjoint(CLIENT):  # any kill can make client-go repeat a raw write
+        options.setdefault("client-anomalies", "ignore")
     options |= {"seed": recipe.seed, "nemesis": recipe.nemeses, "time-limit": order.length_s}
     options["workload-opt"] = {**recipe.workload_options, **given.get("workload-opt", {})}
     spec = spec_of(recipe.workload, read_options(options, RUN | SERVERS), {}, may_choose_rate=True)
@@ -196,8 +200,10 @@ def run_round(order: RoundOrder) -> RoundResult:
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix=f"round{order.number}-", dir=order.scratch) as scratch:
         ended = _run_programs(order, scratch) if order.recipe.workload == PROGRAMS else _run_workload(order, scratch)
-        ended.overhead_s = time.monotonic() - began - ended.testing_s
         folder = _folder_in(scratch)
+        if folder:
+            ended.states += sorted(recorded_states(RunFolder(folder)))
+        ended.overhead_s = time.monotonic() - began - ended.testing_s
         if not ended.findings or folder is None:
             return RoundResult(ended)
         archive = Path(shutil.make_archive(str(Path(scratch) / "run"), "zip", folder))
@@ -214,9 +220,11 @@ def _run_workload(order: RoundOrder, scratch: str) -> Round:
             plan, why_keep_no_data=lambda results: why_no_data(findings_of(results), order.earlier_groups)
         )
         scenario = scenario_of(plan.spec, plan.schedule)
+        of_metrics = watch_metrics(plan.cluster)
         finished = run(plan, stopwatch)
         scenario = scenario_of(plan.spec, plan.schedule, finished.results)
         ended = summarise_run(order, finished)
+        ended.states = sorted(of_metrics)
     except Exception as error:  # noqa: BLE001 (the other rounds go on)
         ended = _failed_round(order, error, scratch)
     ended.settings = settings_of(scenario.spec) if scenario else []

@@ -5,13 +5,15 @@ from __future__ import annotations
 import io
 import zipfile
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.campaigns.loop import Counted, Source, WorkerFailure
-from quorumquake.harness.campaigns.rounds.draw import draw_next, next_length_s, states_of
+from quorumquake.harness.campaigns.rounds.corpus import Corpus
+from quorumquake.harness.campaigns.rounds.draw import draw_next, next_length_s
+from quorumquake.harness.campaigns.rounds.guide import Guide, new_states
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, fitted_length, run_round
 from quorumquake.harness.campaigns.rounds.summary import anomaly_groups, deserves_folder, why_no_data
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, RoundsTally
@@ -36,25 +38,36 @@ class Rounds(Source[RoundResult]):
         tally: the search so far.
         length_s: the length of each round; None adapts it to the overhead.
         accepted: the entries of ``--known``.
+        corpus: that of ``--corpus``.
     """
 
     def __init__(
-        self, folder: Path, tally: RoundsTally, length_s: float | None, accepted: tuple[KnownAnomaly, ...]
+        self,
+        folder: Path,
+        tally: RoundsTally,
+        length_s: float | None,
+        accepted: tuple[KnownAnomaly, ...],
+        corpus: Corpus | None = None,
     ) -> None:
         self._folder = folder
         self._tally = tally
         self._length_s = length_s
         self._accepted = accepted
+        self._corpus = corpus
+        self._drawn = 0
+        self._running: dict[int, Round] = {}  # as they are planned, by their places in the loop
         self._failed_starts: Counter[Worker] = Counter()
 
     def draw(self, worker: Worker) -> Callable[[], RoundResult]:
         """Draw and announce the next round."""
         tally = self._tally
-        recipe = draw_next(tally)
+        recipe = draw_next(tally, list(self._running.values()), self._corpus.rounds if self._corpus else ())
         length_s = self._length_s or next_length_s(tally.rounds)
         scratch = None if worker.address else str(self._folder)
         groups = anomaly_groups(tally.rounds)
         order = fitted_length(RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, groups))
+        self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
+        self._drawn += 1
         where = f" on {worker.address}" if worker.address else ""
         words = [recipe.workload]
         if recipe.workload != PROGRAMS:
@@ -66,7 +79,7 @@ class Rounds(Source[RoundResult]):
 
     def record(self, place: int, outcome: RoundResult, worker: Worker) -> Counted:
         """Add a round that has begun to the tally, and give up a machine on which none begins."""
-        del place
+        del self._running[place]
         ended = outcome.ended
         if ended.code == ExitCode.INTERRUPTED:
             return Counted.NOT
@@ -84,18 +97,21 @@ class Rounds(Source[RoundResult]):
 
     def record_loss(self, place: int, error: Exception) -> None:
         """Give the machine up."""
-        del place
+        del self._running[place]
         hint = "; `quorumquake cluster clean` removes its cluster" if isinstance(error, ProcessKilled) else ""
         raise WorkerFailure(describe(error)[0] + hint)
 
     def save(self) -> None:
-        """Write the tally."""
+        """Write the tally, and this search's part of the corpus."""
         write_tally(self._folder, self._tally)
+        if self._corpus:
+            self._corpus.save(self._folder, self._tally.rounds)
 
     def _record(self, result: RoundResult) -> None:
         """Add a round to the tally, keep its run folder if a finding needs it, and print its verdict."""
         ended = result.ended
         earlier = list(self._tally.rounds)
+        ended.states = Guide(earlier).uncommon(ended.states)
         self._tally.rounds.append(ended)  # first, so that a full disk cannot hide an anomaly
         if result.archive and deserves_folder(ended, earlier):
             with zipfile.ZipFile(io.BytesIO(result.archive)) as archive:
@@ -104,12 +120,12 @@ class Rounds(Source[RoundResult]):
             kept = RunFolder(self._folder / ended.folder)
             if kept.data.exists() and (reason := why_no_data(ended.findings, anomaly_groups(earlier))):
                 keep_no_data(kept, reason)  # another machine has found the same meanwhile
-        self._announce_end(ended, earlier)
+        self._announce_end(ended)
 
-    def _announce_end(self, ended: Round, earlier: Sequence[Round]) -> None:
-        new_states = count(len(states_of(ended).difference(*map(states_of, earlier))), "new state")
+    def _announce_end(self, ended: Round) -> None:
+        states = count(len(new_states(self._tally.rounds)[-1]), "new state")
         faults = count(sum(ended.faults.values()), "verified fault")
-        say(f"round {ended.number}: {verdict_of(ended.code)}; {faults}, {new_states}")
+        say(f"round {ended.number}: {verdict_of(ended.code)}; {faults}, {states}")
         for finding in ended.findings:
             say(f"  {finding.name}: {printable(finding.summary)}")
         if ended.folder:

@@ -11,8 +11,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.rounds.draw import states_of
 from quorumquake.harness.campaigns.rounds.follow_ups import harm_words
+from quorumquake.harness.campaigns.rounds.guide import new_states
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.finding import Finding
@@ -21,6 +21,7 @@ from quorumquake.harness.history.run_folder import REPORT, SCENARIO
 from quorumquake.reports.known import entries_of
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.rounds import RoundsFinding, RoundsSummary, SharedTrait
+from quorumquake.reports.search_progress import RoundProgress
 
 Key = tuple[str, str, str]  # of a finding
 
@@ -57,6 +58,7 @@ def summarise_search(folder: Path, tally: RoundsTally, code: ExitCode, *, interr
     judged = [each for each in rounds if each.has_verdict]
     tested = {name for each in judged for name in each.recipe.nemeses if name not in each.unverified}
     harm = harm_words(tally)
+    progress = list(map(_progress_of, rounds, new_states(rounds)))
     return RoundsSummary(
         folder=str(folder),
         seed=tally.seed,
@@ -65,7 +67,7 @@ def summarise_search(folder: Path, tally: RoundsTally, code: ExitCode, *, interr
         verdicts=dict(Counter(verdict_of(each.code) for each in rounds)),
         testing_s=round(sum(each.testing_s for each in rounds), 1),
         overhead_s=round(sum(each.overhead_s for each in rounds), 1),
-        states=len({state for each in rounds for state in states_of(each)}),
+        states=sum(each.new_states for each in progress),
         reached=dict(reached),
         faults=dict(faults.most_common()),
         untested=[name for name in tally.nemeses if name not in tested],
@@ -75,6 +77,20 @@ def summarise_search(folder: Path, tally: RoundsTally, code: ExitCode, *, interr
         recorded_rounds=sum(each.messages > 0 for each in rounds),
         messages=sum(each.messages for each in rounds),
         rule_checks=sum(each.rule_checks for each in rounds),
+        progress=progress,
+    )
+
+
+def _progress_of(ended: Round, states: set[str]) -> RoundProgress:
+    recipe = ended.recipe
+    return RoundProgress(
+        number=ended.number,
+        workload=recipe.workload,
+        faults=recipe.focus or ", ".join(recipe.nemeses),
+        verdict=verdict_of(ended.code),
+        testing_s=round(ended.testing_s, 1),
+        overhead_s=round(ended.overhead_s, 1),
+        new_states=len(states),
     )
 
 

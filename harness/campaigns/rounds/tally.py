@@ -63,6 +63,7 @@ class Round(msgspec.Struct):
         folder: the name of its run folder in the folder of the search; empty if the search did not keep it.
         messages: how many messages between the stores it has recorded.
         rule_checks: how many cases of the rules these have decided.
+        states: what the stores did (``states.py``), without what was already common in this search.
     """
 
     number: int
@@ -79,6 +80,7 @@ class Round(msgspec.Struct):
     folder: FolderName = ""
     messages: Count = 0
     rule_checks: Count = 0
+    states: list[str] = []
 
     @property
     def has_verdict(self) -> bool:
@@ -94,6 +96,7 @@ class RoundsTally(Tally):
         outages: the names of the outages that take turns.
         outages_drawn: how many of the drawn rounds have one.
         follow_ups: for the label of a broken rule, the numbers of the rounds that were drawn to show its harm.
+        banks_added: how many rounds were drawn to give the bank its share of the time.
     """
 
     rounds: list[Round] = msgspec.field(default_factory=list)
@@ -103,3 +106,4 @@ class RoundsTally(Tally):
     outages: tuple[str, ...] = ()
     outages_drawn: int = 0
     follow_ups: dict[str, list[int]] = msgspec.field(default_factory=dict)
+    banks_added: Count = 0

@@ -27,8 +27,8 @@ def turns(**given):
     return possible_turns(plan_round(RoundOrder(0, Recipe("bank", 1), 90, GIVEN | given), "runs"))
 
 
-def test_outages_come_between_the_rounds_that_a_seed_has_always_drawn():
-    tally = RoundsTally(1, None, {}, nemeses=(*usual_nemeses(), "outage"), outages=tuple(TURNS))
+def test_outages_come_between_the_other_rounds():
+    tally = RoundsTally(1, "bank", {}, nemeses=(*usual_nemeses(), "outage"), outages=tuple(TURNS))
     drawn = [draw_next(tally) for _ in range(12)]
     assert [number for number, each in enumerate(drawn, 1) if each.focus in TURNS] == [2, 5, 8, 11]
     usual = [draw_recipe(tally, number, usual_nemeses()) for number in range(1, 9)]

@@ -7,10 +7,7 @@ import pytest
 
 from quorumquake.harness.campaigns import soak
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs
-from quorumquake.harness.campaigns.rounds.draw import draw_recipe, usual_nemeses
-from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.campaigns.simulated.draw import RunSearch
-from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
 from quorumquake.reports.many_runs import RunOutcome
@@ -33,15 +30,6 @@ def simulated_runs(seed):
     return commands
 
 
-def rounds(seed):
-    tally = RoundsTally(seed, None, {})
-    for number in range(1, 25):
-        recipe = draw_recipe(tally, number, usual_nemeses())
-        reached = {"merges": recipe.seed % 99} if recipe.nemeses else {}
-        tally.rounds.append(Round(number, recipe, ExitCode.VALID, reached=reached))
-    return [each.recipe for each in tally.rounds]
-
-
 def programs(seed):
     return draw_programs(seed << 32, 5, ())
 
@@ -56,8 +44,6 @@ def soak_runs(first):
     [
         (simulated_runs, 1, "1f410e4308c7"),
         (simulated_runs, 2, "d2633b22d28a"),
-        (rounds, 1, "e5bb0d74f88b"),
-        (rounds, 2, "867034886baa"),
         (programs, 1, "12c121b8f5bd"),
         (programs, 2, "04772041a883"),
         (soak_runs, 0, "5842f0f83f0e"),

@@ -5,7 +5,8 @@ from __future__ import annotations
 import io
 import zipfile
 from collections import Counter
-from concurrent.futures import BrokenExecutor, Future
+from concurrent.futures import BrokenExecutor
+from itertools import islice
 
 import pytest
 
@@ -33,7 +34,6 @@ from quorumquake.harness.campaigns.rounds.summary import (
 )
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import TALLY, read_tally, reserved, write_tally
-from quorumquake.harness.campaigns.workers import Worker
 from quorumquake.harness.check.findings import failure_finding, findings_of
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
@@ -49,15 +49,16 @@ from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
 from quorumquake.reports.rounds import rounds_text
+from tests.support.scripted_worker import Scripted
 
 POOL = ("partition", "kill", "pause", "clock", "requests", "raft", "churn")
 BANK = Recipe("bank", 1)
 
 
 def recipes(tally, nemeses=POOL, number=400):
-    """The first rounds that have a workload and no focus."""
+    """The first rounds that have no focus, programs or raw keys."""
     drawn = (draw_recipe(tally, each, nemeses) for each in range(3 * number))
-    return [each for each in drawn if each.workload != "fuzz" and not each.focus][:number]
+    return list(islice((each for each in drawn if each.workload not in ("fuzz", "raw") and not each.focus), number))
 
 
 @pytest.mark.parametrize(
@@ -162,11 +163,13 @@ def test_an_old_release_gets_no_mode_that_it_lacks():
 @pytest.mark.parametrize("rare", [{"reached": {"merges": 40}}, {"faults": {"raft-kill when split": 1}}])
 @pytest.mark.parametrize(("code", "is_varied"), [(ExitCode.VALID, True), (ExitCode.UNKNOWN, False)])
 def test_a_round_with_a_verdict_and_a_new_state_is_varied(rare, code, is_varied):
-    rounds = [Round(each, Recipe("counter", 1), ExitCode.VALID, reached={"merges": 4 + each % 4}) for each in range(9)]
-    rounds.append(Round(9, Recipe("set", 1, ("clock",)), code, **rare))
-    workloads = Counter(each.workload for each in recipes(RoundsTally(1, None, {}, rounds=rounds)))
-    assert not workloads["counter"]
-    assert (160 < workloads["set"] < 240) if is_varied else not workloads["set"]
+    rounds = [
+        Round(each, Recipe("bank", 1, ("pause",)), ExitCode.VALID, reached={"merges": 4 + each % 4})
+        for each in range(9)
+    ]
+    rounds.append(Round(9, Recipe("bank", 2, ("clock",)), code, **rare))
+    seeds = {each.seed for each in recipes(RoundsTally(1, "bank", {}, rounds=rounds), number=20)}
+    assert seeds & {1, 2} == ({2} if is_varied else set())  # a variant may keep the seed
 
 
 def test_a_trigger_is_a_state_of_its_own():
@@ -218,24 +221,6 @@ def test_a_round_without_a_verified_fault_is_unknown(tmp_path):
 )
 def test_only_a_few_unknown_rounds_may_pass(codes, code):
     assert code_of_rounds([Round(1, BANK, ExitCode(each)) for each in codes]) == code
-
-
-class Scripted(Worker):
-    """A machine that answers each task at once, by a function of the test."""
-
-    def __init__(self, answer):
-        super().__init__(None)
-        self.answer = answer
-        self.tasks = 0
-
-    def submit(self, task):
-        self.tasks += 1
-        future = Future()
-        try:
-            future.set_result(self.answer(*task.args))
-        except (BrokenExecutor, EnvironmentFailure) as error:
-            future.set_exception(error)
-        return future
 
 
 def with_bug(order):
@@ -327,6 +312,8 @@ def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
     ("words", "named"),
     [
         ("", "WORKLOAD"),
+        ("bank --corpus states", "--corpus needs"),
+        ("--cluster docker --corpus damaged/tally.json", "--corpus needs a writable folder"),
         ("bank --kv 5", "--kv needs"),
         ("bank --cluster sim --resume old", "--cluster differs"),
         ("--cluster docker:kept", "--cluster"),

@@ -22,6 +22,7 @@ from tests.support.broken_rules import FORGOTTEN, broken, rules_with
 
 PARENT = Recipe("scans", 7, ("raft",), {"commit": "async"})
 KNOWN = replace(FORGOTTEN, recognised=shipped_findings()["forgotten-lock"].match([]))
+OF_BANK = Round(0, Recipe("bank", 1), ExitCode.UNKNOWN, testing_s=90)  # so that no round of the bank is due
 
 
 @pytest.fixture
@@ -43,7 +44,7 @@ def search_after(*found, workload=None, given=None, nemeses=None):
 
 
 def drawn(tally, rounds):
-    return [draw_next(tally) for _ in range(rounds)]
+    return [draw_next(tally, [OF_BANK]) for _ in range(rounds)]
 
 
 def test_each_rule_and_cause_is_a_finding_that_fails_nothing(tmp_path):
@@ -86,7 +87,7 @@ def test_many_broken_rules_leave_half_of_the_rounds_to_the_search():
 def test_an_anomaly_counts_as_harm_only_beside_the_broken_rule(tmp_path, again, words, variants):
     tally = search_after(broken())
     findings = [Finding("stale-read", "", "old"), *valid_round(2, *again).findings]
-    tally.rounds.append(Round(2, draw_next(tally), ExitCode.ANOMALY, findings))
+    tally.rounds.append(Round(2, drawn(tally, 1)[0], ExitCode.ANOMALY, findings))
     drawn(tally, 5)
     assert len(tally.follow_ups["one-vote"]) == variants
     assert words in rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY))

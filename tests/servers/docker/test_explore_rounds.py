@@ -81,5 +81,5 @@ def test_a_crash_on_a_worker_is_kept_after_ctrl_c_and_does_not_spoil_the_next_ro
     assert second.settings != first.settings
     if second.code == ExitCode.VALID:
         assert second.faults["client-kill"]
-        assert {path.name for path in folder.iterdir()} == {TALLY, first.folder}
+        assert {path.name for path in folder.iterdir()} == {TALLY, "report.html", "index.html", first.folder}
     assert not shell.clusters()

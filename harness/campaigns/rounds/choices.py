@@ -1,0 +1,139 @@
+"""The workloads, options and nemeses that a round can have with what the user has given."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
+from quorumquake.harness.campaigns.rounds.focus import Choices
+from quorumquake.harness.campaigns.rounds.tally import Recipe
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
+from quorumquake.harness.config.option_types import MIXED
+from quorumquake.harness.config.options import CLIENT, SERVERS
+from quorumquake.harness.core.rng import Stream, by_weight
+from quorumquake.harness.history.fault_table import nemesis_row
+from quorumquake.harness.run.asked import read_asked_run
+from quorumquake.nemesis.registry import CHURN, RAFT
+from quorumquake.workloads.parts.hot_account import HOT_NEEDS, LONG_RUN
+from quorumquake.workloads.parts.registry import traits_of, workload_class
+
+BANK: Final = "bank"
+RAW: Final = "raw"
+# The workloads with transactions whose checkers judge every read. The bank sees the most kinds of harm.
+WORKLOADS: Final = by_weight({"bank": 4, "register": 2, "scans": 2, "append": 1})
+# To draw a further option, add a line to one of these three tables.
+OF_CLUSTERS: Final[Choices] = {
+    "replicas": (3, 3, 3, 5),  # --deep adds a spare store
+    "tick-ms": (200, 200, 200, 200, 400, 1000),  # a short tick gives more elections; a restart fits into a long lease
+}
+OF_TRANSACTIONS: Final[Choices] = {
+    "locks": ("optimistic", "pessimistic", "fair", MIXED),
+    "commit": ("two-phase", "async", "async", "one-phase", "one-phase", MIXED),
+    "read-from": ("leader", "follower", "stale", "safe-ts", "safe-ts", MIXED),
+    "staleness": ("1s", "2s", "5s"),
+    "value-size": (MIXED, MIXED, "none"),  # long values fill files and regions; short ones allow more operations
+    "change-feed": (False, False, True),  # the subscriber takes CPU time, and resolves locks that readers would meet
+}
+OF_WORKLOADS: Final[Mapping[str, Choices]] = {
+    "bank": {
+        "accounts": (20, 40),  # with fewer, one delayed request stops all clients
+        "scans": ("forward", "both", "reverse"),
+        "lock_runs": (0, LONG_RUN),
+    },
+}
+
+# Most of TiKV's bugs were in splits, merges and snapshots, and needed a late message as well.
+LEADING: Final = by_weight({(RAFT, CHURN): 4, (RAFT,): 1, (CHURN,): 1, (): 2})
+_FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leading ones
+
+# These wait for a commit, or make the library repeat raw writes (docs/findings.md).
+_NOT_FOR_RAW: Final = ("requests", "aimed", "commit-deadline", "connection-cut", "client-kill")
+
+_CHANGED_ONE_IN: Final = 4  # options of a variant are drawn anew; few, so that it reaches the states of its parent
+
+
+def possible_workloads(given: Mapping[str, Any], lacking: Sequence[Any], nemeses: Sequence[str]) -> list[str]:
+    """Return the workloads to draw from, each as often as it weighs."""
+    asks_for_transactions = any(name in given for name in OF_TRANSACTIONS if name != "value-size")
+    raw = [RAW] if nemeses_for(RAW, nemeses) and not asks_for_transactions else []
+    return [name for name in (*WORKLOADS, *raw) if name not in lacking]
+
+
+def nemeses_for(workload: str, nemeses: Sequence[str], named: Sequence[str] = ()) -> list[str]:
+    """Return the nemeses that suit a workload, or that the user has ``named`` for it."""
+    return [name for name in nemeses if workload != RAW or name not in _NOT_FOR_RAW or name in named]
+
+
+def draw_options(
+    stream: Stream, workload: str, given: Mapping[str, Any], lacking: Sequence[Any], parent: Recipe | None
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Draw the options of a round's run, and those of its workload."""
+    options = draw_values(stream, open_options(workload, given, lacking), parent.options if parent else {})
+    if {**options, **given}.get("read-from") not in ("stale", MIXED):
+        options.pop("staleness", None)
+    # The options of a workload may depend on each other, such as a total and its accounts.
+    of_workload = {} if given.get("workload-opt") else OF_WORKLOADS.get(workload, {})
+    of_workload = {name: [each for each in values if each not in lacking] for name, values in of_workload.items()}
+    workload_options = draw_values(stream, of_workload, parent.workload_options if parent else {})
+    return options, workload_options
+
+
+def too_new_modes(given: Mapping[str, Any]) -> list[str]:
+    """Return the ways to commit and to read that the searched release of TiKV lacks."""
+    version = given.get("version", SERVERS["version"].default)
+    return [mode for mode, since in MODES_SINCE.items() if is_older(version, since)]
+
+
+def draw_nemeses(stream: Stream, nemeses: Sequence[str], leading: Sequence[str]) -> tuple[str, ...]:
+    """Draw a few of the nemeses besides the leading ones, in their given order; at least one if there is any."""
+    chosen = set(leading)
+    further = {name: nemesis_row(name).weight for name in nemeses if name not in (RAFT, CHURN)}
+    for _ in range(min(stream.choice(_FURTHER_NEMESES), len(further))):
+        name = stream.choice(by_weight(further))
+        chosen.add(name)
+        del further[name]
+    return tuple(name for name in nemeses if name in chosen) or tuple(nemeses)
+
+
+def beyond_driver(given: Mapping[str, Any]) -> list[Any]:
+    """Return the workloads, and the values of options, that a run would refuse with the driver of the search."""
+    choice = {name: given[name] for name in CLIENT if name in given}
+    library = read_asked_run("bank", {**choice, "cluster": NEW_IN_DOCKER}, {}).options.library if choice else None
+    if library is None:
+        return []
+    modes = [mode for name in ("locks", "commit", "read-from") for mode in OF_TRANSACTIONS[name] if mode != MIXED]
+    needs: dict[Any, Sequence[str]] = {"reverse": ["scan-reverse"], LONG_RUN: HOT_NEEDS}  # of the bank's options
+    needs |= {mode: [str(mode)] for mode in modes}
+    needs |= {name: traits_of(workload_class(name)).driver_needs for name in (*WORKLOADS, RAW)}
+    return [value for value, abilities in needs.items() if any(map(library.lacks, abilities))]
+
+
+def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]) -> Choices:
+    """Return the options that the user has not given, with the values that workload, release and driver can have."""
+    choices = dict(OF_CLUSTERS)
+    if "kv" in given or "pd-config" in given:  # they decide how many replicas there are
+        del choices["replicas"]
+    traits = traits_of(workload_class(workload))
+    if traits.has_transactions:
+        choices |= OF_TRANSACTIONS
+    if given.get("commit") == "pipelined":  # it decides how transactions lock, and TiCDC does not support it
+        choices.pop("locks", None)
+        choices.pop("change-feed", None)
+    impossible = [*lacking, *too_new_modes(given)]
+    if traits.reach_ms or "stale" in traits.own_modes:  # the workload chooses its own timestamps
+        impossible.append("safe-ts")
+    return {
+        name: [value for value in values if value not in impossible]
+        for name, values in choices.items()
+        if name not in given
+    }
+
+
+def draw_values(stream: Stream, choices: Choices, inherited: Mapping[str, Any]) -> dict[str, Any]:
+    """Draw a value for each option. Most of the options in ``inherited`` keep their value."""
+    drawn = {}
+    for name, values in choices.items():
+        is_kept = inherited.get(name) in values and not stream.chance(1, _CHANGED_ONE_IN)
+        drawn[name] = inherited[name] if is_kept else stream.choice(values)
+    return drawn

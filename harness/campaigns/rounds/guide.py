@@ -1,0 +1,86 @@
+"""Judges from the states that rounds have reached which recipes are likely to reach new ones.
+
+The states that few rounds have reached estimate how many the next such round will add (Good and Turing; for fuzzing,
+see Böhme, "STADS", TOSEM 2018). A guide only chooses among rounds, and has no part in any verdict.
+"""
+
+from __future__ import annotations
+
+import bisect
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from itertools import accumulate
+from statistics import fmean
+from typing import Final
+
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round
+from quorumquake.harness.core.rng import Stream
+
+_WORTH: Final = {1: 9, 2: 2, 3: 1}  # of a rare state, by the number of rounds that have reached it
+_FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round
+
+
+def states_of(ended: Round) -> set[str]:
+    """Return what the stores of a round did, its verified faults, and the magnitude of each count of server events."""
+    counts = {f"{1 << (times.bit_length() - 1)}+ {row}" for row, times in ended.reached.items() if times > 0}
+    return counts.union(ended.faults, ended.states)
+
+
+def new_states(rounds: Iterable[Round]) -> list[set[str]]:
+    """Return for each round the states that no round before it had reached."""
+    seen: set[str] = set()
+    added = []
+    for each in rounds:
+        added.append(states_of(each) - seen)
+        seen |= added[-1]
+    return added
+
+
+class Guide:
+    """What these rounds say about the next one."""
+
+    def __init__(self, rounds: Sequence[Round]) -> None:
+        self._rounds = rounds
+        self._reached_by = Counter(state for each in rounds for state in states_of(each))
+        self._yields: dict[str, list[int]] = defaultdict(list)  # the worth of the rounds with each ingredient
+        self._hope = 1
+        for each in rounds:
+            worth = self._worth(each)
+            self._hope = max(self._hope, 2 * worth)
+            for ingredient in _ingredients(each.recipe):
+                self._yields[ingredient].append(worth)
+
+    def uncommon(self, states: Iterable[str]) -> list[str]:
+        """Return the states whose count one more round still changes for a guide. A tally needs no others."""
+        return [state for state in states if self._reached_by[state] <= max(_WORTH)]
+
+    def untried(self, workloads: Sequence[str]) -> list[str]:
+        """Return those of the workloads that no round has had."""
+        tried = {each.recipe.workload for each in self._rounds}
+        return [name for name in workloads if name not in tried]
+
+    def promise(self, recipe: Recipe) -> float:
+        """Return the mean worth of the rounds that had a recipe's nemeses and options.
+
+        Each of these also counts one imagined round that is better than all real ones. So an untried one comes first,
+        and one that had bad luck gets another chance.
+        """
+        return fmean(fmean([self._hope, *self._yields[each]]) for each in _ingredients(recipe))
+
+    def draw_parent(self, stream: Stream, workloads: Sequence[str]) -> Recipe | None:
+        """Draw a recipe to vary, by the worth of its round; None if no round of these workloads has a rare state."""
+        # Each focus comes again in its turn.
+        judged = [each for each in self._rounds if each.has_verdict and not each.recipe.focus]
+        bounds = list(accumulate(self._worth(each) if each.recipe.workload in workloads else 0 for each in judged))
+        if len(judged) < _FRESH_ROUNDS or not bounds[-1]:
+            return None
+        return judged[bisect.bisect_right(bounds, stream.below(bounds[-1]))].recipe
+
+    def _worth(self, ended: Round) -> int:
+        if not ended.has_verdict:  # rounds like it would often prove nothing
+            return 0
+        return sum(_WORTH.get(self._reached_by[state], 0) for state in states_of(ended))
+
+
+def _ingredients(recipe: Recipe) -> list[str]:
+    return [recipe.workload, *recipe.nemeses, *recipe.choices()]

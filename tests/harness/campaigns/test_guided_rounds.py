@@ -1,0 +1,129 @@
+"""What steers a search on real servers: rare states, the share of the bank, and a corpus. And the page of a search."""
+
+from collections import Counter
+
+import pytest
+
+from quorumquake.harness.campaigns.folders import write_search_report
+from quorumquake.harness.campaigns.loop import Limits, carry_out
+from quorumquake.harness.campaigns.rounds.corpus import Corpus
+from quorumquake.harness.campaigns.rounds.draw import draw_next, usual_nemeses
+from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, plan_round
+from quorumquake.harness.campaigns.rounds.outages import TURNS
+from quorumquake.harness.campaigns.rounds.source import Rounds
+from quorumquake.harness.campaigns.rounds.summary import summarise_search
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.campaigns.tally import write_tally
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.reports.rounds import rounds_text
+from tests.support.scripted_worker import Scripted
+
+
+def search(folder, rounds, fertile="", *, seed=1, machines=1, corpus=None, tally=None):
+    """Search stores on which only rounds with the nemesis ``fertile`` reach states of their own."""
+
+    def answer(order):
+        own = [f"{seed} {order.number} {each}" for each in range(5) if fertile in order.recipe.nemeses]
+        length_s = 200 if order.recipe.workload == "fuzz" else order.length_s
+        return RoundResult(Round(order.number, order.recipe, ExitCode.VALID, [], length_s, states=["start", *own]))
+
+    tally = tally or RoundsTally(seed, None, {}, nemeses=usual_nemeses())
+    carry_out(Rounds(folder, tally, None, (), corpus), [Scripted(answer) for _ in range(machines)], Limits(rounds))
+    return tally
+
+
+def rounds_with(nemesis, tally):
+    return sum(nemesis in each.recipe.nemeses for each in tally.rounds)
+
+
+def test_a_search_returns_to_the_nemesis_that_reaches_new_states(tmp_path):
+    assert rounds_with("pause", search(tmp_path, 60, "pause")) > 2 * rounds_with("pause", search(tmp_path, 60, "clock"))
+
+
+def test_a_search_soon_tries_every_workload_and_nemesis(tmp_path):
+    recipes = [each.recipe for each in search(tmp_path, 30).rounds]
+    assert {each.workload for each in recipes[:10]} == {"bank", "register", "scans", "append", "raw", "fuzz"}
+    assert {name for each in recipes for name in each.nemeses} == set(usual_nemeses())
+
+
+@pytest.mark.parametrize("machines", [1, 8])
+def test_the_bank_has_a_quarter_of_the_time_also_on_many_machines(tmp_path, machines):
+    rounds = search(tmp_path, 24, machines=machines).rounds
+    for end in range(8, 25):
+        bank_s = sum(each.testing_s for each in rounds[:end] if each.recipe.workload == "bank")
+        assert (0.25 if machines == 1 else 0.2) <= bank_s / sum(each.testing_s for each in rounds[:end]) < 0.6
+
+
+@pytest.mark.parametrize("nemeses", [usual_nemeses(), ("kill",)])
+def test_outages_leave_the_bank_its_share_and_a_bank_that_cannot_start_leaves_them_theirs(nemeses):
+    tally = RoundsTally(1, None, {}, nemeses=(*nemeses, "outage"), outages=tuple(TURNS))
+    for number in range(16):
+        recipe = draw_next(tally)
+        tally.rounds.append(Round(number, recipe, ExitCode.UNKNOWN, testing_s=90 * (recipe.workload != "bank")))
+    assert 4 <= sum(each.recipe.workload == "bank" for each in tally.rounds) <= 10
+    assert rounds_with("outage", tally) >= 4
+
+
+def test_raw_gets_only_faults_that_need_no_transaction(tmp_path, monkeypatch):
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    tally = search(tmp_path, 15, tally=RoundsTally(1, "raw", {}, nemeses=usual_nemeses()))
+    with without_engine(lambda _: None):
+        for each in tally.rounds:
+            spec = plan_round(RoundOrder(1, each.recipe, 90, {"client": "client-go"}), str(tmp_path)).spec
+            assert "requests" not in spec.nemesis
+
+
+@pytest.mark.parametrize(("given", "nemeses"), [({"commit": "async"}, ("kill",)), ({}, ("requests",))])
+def test_raw_is_not_drawn_for_a_user_who_asks_for_transactions(tmp_path, given, nemeses):
+    tally = search(tmp_path, 12, tally=RoundsTally(1, None, given, nemeses=nemeses))
+    assert "raw" not in {each.recipe.workload for each in tally.rounds}
+
+
+def test_a_tally_stops_storing_a_common_state(tmp_path):
+    tally = search(tmp_path, 12)
+    assert Counter(state for each in tally.rounds for state in each.states) == {"start": 4}
+
+
+def test_a_corpus_teaches_the_next_search(tmp_path):
+    first, second, corpus = (tmp_path / name for name in ("first", "second", "corpus"))
+    first.mkdir()
+    second.mkdir()
+    search(first, 60, "pause", corpus=Corpus(corpus))
+    taught = search(second, 10, seed=2, corpus=Corpus(corpus))
+    assert rounds_with("pause", taught) >= rounds_with("pause", search(second, 10, seed=2)) + 2
+    assert [len(Corpus(corpus, continued).rounds) for continued in (None, first)] == [70, 10]
+
+
+def test_a_corpus_cannot_name_code_or_options(tmp_path):
+    foreign = [Recipe(name, 1, ("stale-lease",), {"driver": "./run", "locks": "x"}) for name in ("bank", "a.py:B") * 3]
+    rounds = [Round(at, each, ExitCode.VALID, states=[str(at)]) for at, each in enumerate(foreign)]
+    Corpus(tmp_path).save(tmp_path / "foreign", rounds)
+    drawn = str(search(tmp_path, 20, corpus=Corpus(tmp_path)).rounds)
+    assert not [word for word in ("a.py", "driver", "stale-lease", "'x'") if word in drawn]
+
+
+@pytest.mark.parametrize("content", ["", "[]", '{"rounds": [], "schema_version": 2}'])
+def test_a_damaged_file_of_a_corpus_is_named_and_kept(tmp_path, capsys, content):
+    file = tmp_path / "old.states.json"
+    file.write_text(content)
+    assert Corpus(tmp_path).rounds == []
+    assert file.name in "".join(capsys.readouterr().err.split())
+    with pytest.raises(UsageError, match="--corpus needs a writable folder"):
+        Corpus(file)
+    assert file.read_text() == content
+
+
+@pytest.mark.parametrize(("last", "words"), [("a", "added nothing to the 2 states"), ("c", "added 1 of 3 states")])
+def test_the_page_has_the_findings_and_then_the_new_states(tmp_path, last, words):
+    rounds = [
+        Round(at, Recipe("bank", 1), ExitCode.VALID, [], 90, states=[each])
+        for at, each in enumerate("abababa" + last, 1)
+    ]
+    rounds[2].code, rounds[2].findings = ExitCode.ANOMALY, [Finding("stale-read", "", "a read is old")]
+    tally = RoundsTally(1, None, {}, rounds=rounds)
+    write_tally(tmp_path, tally)
+    page = write_search_report(tmp_path).read_text()
+    assert page.index("a read is old") < page.index(words)
+    assert words in rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY))
