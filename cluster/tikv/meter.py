@@ -101,6 +101,7 @@ class StoreMeter:
 
     Attributes:
         shared: whether others may use the cluster, too.
+        page_s: how long ``read`` waits for a store.
         on_page: receives each page of metrics that a store has served.
     """
 
@@ -109,6 +110,7 @@ class StoreMeter:
     ) -> None:
         self.every_s = every_s
         self.shared = True
+        self.page_s = READ_S
         self.on_page: Callable[[bytes], None] = lambda _: None
         self._open_api = open_api
         self._name_at = name_at
@@ -122,7 +124,7 @@ class StoreMeter:
     async def begin(self) -> None:
         """Connect, and read the stores' metrics as the baseline for later counts."""
         self._api = self._open_api()
-        self._client = self._api.access.http_client(READ_S)
+        self._client = self._api.access.http_client(self.page_s)
         with contextlib.suppress(PdError, TimeoutError, LookupError, TypeError, ValueError):
             async with asyncio.timeout(READ_S):
                 self._replicas = max(await self._api.replicas(), 1)
@@ -142,7 +144,7 @@ class StoreMeter:
     async def read(self) -> Reach:
         """Read all stores' metrics; return the counts of elections, splits and other events since ``begin``."""
         await self._find_stores()
-        read = await asyncio.gather(*(self._read(store, READ_S) for store in self._stores.values()))
+        read = await asyncio.gather(*(self._read(store, self.page_s) for store in self._stores.values()))
         stores = self._stores.values()
         sums = {row: sum_known(store.count(row) for store in stores) for row in ROWS}
         counts = {row: found and -(-found // per_event(row, self._replicas)) for row, found in sums.items()}

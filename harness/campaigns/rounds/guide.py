@@ -13,10 +13,15 @@ from itertools import accumulate
 from statistics import fmean
 from typing import Final
 
+from msgspec.structs import replace
+
+from quorumquake.harness.campaigns.rounds.choices import OF_CLUSTERS
+from quorumquake.harness.campaigns.rounds.states import OF_LOG
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round
 from quorumquake.harness.core.rng import Stream
 
 _WORTH: Final = {1: 9, 2: 2, 3: 1}  # of a rare state, by the number of rounds that have reached it
+_LOG_WEIGHT: Final = 10  # a new place in the log predicts new code best; one event can move dozens of metrics
 _FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round
 
 
@@ -79,8 +84,13 @@ class Guide:
     def _worth(self, ended: Round) -> int:
         if not ended.has_verdict:  # rounds like it would often prove nothing
             return 0
-        return sum(_WORTH.get(self._reached_by[state], 0) for state in states_of(ended))
+        return sum(
+            _WORTH.get(self._reached_by[state], 0) * (_LOG_WEIGHT if state.startswith(OF_LOG) else 1)
+            for state in states_of(ended)
+        )
 
 
 def _ingredients(recipe: Recipe) -> list[str]:
-    return [recipe.workload, *recipe.nemeses, *recipe.choices()]
+    """Return what the guide chooses. Large or slow clusters serve few operations, so they keep their small share."""
+    options = {name: value for name, value in recipe.options.items() if name not in OF_CLUSTERS}
+    return [recipe.workload, *recipe.nemeses, *replace(recipe, options=options).choices()]

@@ -20,8 +20,12 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.store_message import Message
 from quorumquake.harness.history.traced_request import TracedRequest
 
+OF_LOG: Final = "log "  # begins the states of log lines
+
+_PAGE_S: Final = 12.0  # for a page of metrics; the rounds that do most have the slowest stores
 _LOG_PLACE: Final = re.compile(rb"\] \[[A-Z]+\] \[(\w+\.rs:\d+)\]")
-_SERIES: Final = re.compile(rb"\ntikv_(\w++)(?<!_bucket)(?<!_sum)(\{[^}\n]*\})? (?!0\n)")
+_SERIES: Final = re.compile(rb"\ntikv_(?!engine_)(\w++)(?<!_bucket)(?<!_sum)(\{[^}\n]*\})? (?!0\n)")
+_GAUGE: Final = re.compile(rb"# TYPE tikv_(\w+) gauge")
 _LABEL: Final = re.compile(r'\w+="([^"\d]+)"')  # values with digits name stores, threads, addresses or levels
 _OF_REGIONS: Final = ("split", "prepare-merge", "commit-merge", "rollback-merge", "change-members")
 _OF_PEERS: Final = ("vote", "transfer-vote", "snapshot")
@@ -42,20 +46,26 @@ def watch_metrics(cluster: Cluster) -> set[str]:
     states: set[str] = set()
     meter = facilities_of(cluster).meter
     if isinstance(meter, StoreMeter):
+        meter.page_s = _PAGE_S
         meter.on_page = lambda page: states.update(metric_states(page))
     return states
 
 
 def log_states(lines: Iterable[bytes]) -> set[str]:
     """Return the places in TiKV's source that wrote these lines."""
-    return {f"log {match[1].decode()}" for match in map(_LOG_PLACE.search, lines) if match}
+    return {OF_LOG + match[1].decode() for match in map(_LOG_PLACE.search, lines) if match}
 
 
 def metric_states(page: bytes) -> set[str]:
-    """Return the series of a page of metrics that are not zero, each with the values of its labels."""
+    """Return the counters and histograms that have counted something, each with the values of its labels.
+
+    A gauge only shows the moment of the reading, and RocksDB's many statistics follow from the settings.
+    """
+    gauges = set(_GAUGE.findall(page))
     return {
         " ".join(["metric", name.decode(), *_LABEL.findall(labels.decode(errors="replace"))])
         for name, labels in _SERIES.findall(page)
+        if name not in gauges
     }
 
 
