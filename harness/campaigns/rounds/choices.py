@@ -22,10 +22,12 @@ BANK: Final = "bank"
 RAW: Final = "raw"
 # The workloads with transactions whose checkers judge every read. The bank sees the most kinds of harm.
 WORKLOADS: Final = by_weight({"bank": 4, "register": 2, "scans": 2, "append": 1})
+_LONG_TICK_MS: Final = 1000
 # To draw a further option, add a line to one of these three tables.
 OF_CLUSTERS: Final[Choices] = {
     "replicas": (3, 3, 3, 5),  # --deep adds a spare store
-    "tick-ms": (200, 200, 200, 200, 400, 1000),  # a short tick gives more elections; a restart fits into a long lease
+    # A short tick gives more elections; a restart fits into a long lease.
+    "tick-ms": (200, 200, 200, 200, 400, _LONG_TICK_MS),
 }
 OF_TRANSACTIONS: Final[Choices] = {
     "locks": ("optimistic", "pessimistic", "fair", MIXED),
@@ -121,6 +123,8 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
         choices.pop("locks", None)
         choices.pop("change-feed", None)
     impossible = [*lacking, *too_new_modes(given)]
+    if workload == BANK:  # each read needs all regions, so slow elections often leave too few operations
+        impossible.append(_LONG_TICK_MS)
     if traits.reach_ms or "stale" in traits.own_modes:  # the workload chooses its own timestamps
         impossible.append("safe-ts")
     return {

@@ -155,6 +155,11 @@ def test_a_workload_with_its_own_timestamps_gets_no_reads_at_the_safe_one(worklo
     assert ("safe-ts" in drawn) == (workload == "bank")
 
 
+@pytest.mark.parametrize(("workload", "longest"), [("bank", 400), ("register", 1000)])
+def test_the_bank_gets_no_tick_that_starves_it(workload, longest):
+    assert max(each.options["tick-ms"] for each in recipes(RoundsTally(1, workload, {}), number=40)) == longest
+
+
 def test_an_old_release_gets_no_mode_that_it_lacks():
     drawn = recipes(RoundsTally(1, None, {"version": "v4.0.16"}))
     assert {each.options["commit"] for each in drawn} == {"two-phase", "mixed"}
