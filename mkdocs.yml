@@ -118,6 +118,7 @@ nav:
       - explanation/simulation.md
       - explanation/deep-runs.md
       - explanation/scores.md
+      - explanation/search-coverage.md
       - explanation/what-was-tried.md
   - Findings: findings.md
   - Other systems:
