@@ -11,9 +11,10 @@ from urllib.parse import quote
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import AcceptedAnomaly
-from quorumquake.harness.history.run_folder import REPORT
+from quorumquake.harness.history.run_folder import REPORT, write_whole
 from quorumquake.reports.findings import ListedFinding, new_first
 from quorumquake.reports.html import render_page
+from quorumquake.reports.index import INDEX, find_runs, write_index
 from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.reports.search_progress import RoundProgress, progress_section
 
@@ -52,6 +53,13 @@ class SearchOverview(NamedTuple):
         summary = "; ".join(f"{name}: {text}" for name, text in self.facts.items())
         code = ExitCode.VALID if is_explained else self.code
         return {**outcomes, "explore": RunOutcome(code, "", self.headline, summary, known=list(self.known))}
+
+    def write_page(self, folder: Path) -> Path:
+        """Write the page and the index of the runs into the folder of the search. Return the path of the page."""
+        if runs := list(find_runs(folder)):
+            write_index(folder, runs)
+        write_whole(folder / REPORT, self.render(INDEX if runs else "").encode())
+        return folder / REPORT
 
     def render(self, index: str) -> str:
         """Return the page for the folder of the search. ``index`` is the address of its runs' index, if it has one."""

@@ -18,7 +18,6 @@ from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whol
 from quorumquake.reports.findings import ListedFinding, new_first
 from quorumquake.reports.fuzz import render_fuzz
 from quorumquake.reports.fuzz_result import as_in_a_run
-from quorumquake.reports.index import INDEX, find_runs, write_index
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.rounds import rounds_overview
 from quorumquake.reports.search import search_overview
@@ -41,14 +40,9 @@ def _overview(folder: Path) -> SearchOverview:
 
 def write_search_report(folder: Path) -> Path:
     """Write the page of a search, and the index of the runs in its folder. Return the path of the page."""
-    if is_of_fuzz(folder):
-        page = render_fuzz(read_result(folder))
-    else:
-        overview = _overview(folder)
-        if runs := list(find_runs(folder)):
-            write_index(folder, runs)
-        page = overview.render(INDEX if runs else "")
-    write_whole(folder / REPORT, page.encode())
+    if not is_of_fuzz(folder):
+        return _overview(folder).write_page(folder)
+    write_whole(folder / REPORT, render_fuzz(read_result(folder)).encode())
     return folder / REPORT
 
 

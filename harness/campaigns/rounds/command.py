@@ -13,7 +13,6 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.harness.campaigns.batch import write_for_ci
-from quorumquake.harness.campaigns.folders import write_search_report
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
@@ -40,7 +39,7 @@ from quorumquake.harness.core.errors import (
 from quorumquake.harness.core.text import count
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.rounds import rounds_overview, rounds_text
+from quorumquake.reports.rounds import RoundsSummary, rounds_overview, rounds_text
 
 _TIME_LIMIT_S: Final = 3600  # if neither --runs nor --time-limit nor --until-found limits the search
 
@@ -92,16 +91,16 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             codes.append(ExitCode.INTERRUPTED)
         code = worst_code([*codes, code_of_search(tally)])
         summary = summarise_search(folder, tally, code, interrupted=is_stopped)
-        summary = msgspec.structs.replace(summary, report=_write_report(folder))
+        summary = msgspec.structs.replace(summary, report=_write_report(summary))
         show(as_json(summary) if options.format == "json" else rounds_text(summary))
         write_for_ci(rounds_overview(summary).outcomes(), junit_file)
     return code
 
 
-def _write_report(folder: Path) -> str:
+def _write_report(summary: RoundsSummary) -> str:
     """Write the page of the search, and return its path; empty after an error, which must not hide the findings."""
     try:
-        return str(write_search_report(folder))
+        return str(rounds_overview(summary).write_page(Path(summary.folder)))
     except (QuorumquakeError, OSError) as error:
         say(f"the search has no report: {describe(error)[0]}")
         return ""
