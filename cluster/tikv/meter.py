@@ -212,8 +212,9 @@ class StoreMeter:
                         return None
         except (httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, TimeoutError):
             return None
-        self.on_page(bytes(content))
-        page = MetricsPage(bytes(content))
+        whole = bytes(content)
+        self.on_page(whole)
+        page = MetricsPage(whole)
         return page if page.counts() else None
 
 

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from quorumquake.cluster.api import Cluster
+from quorumquake.cluster.api.raft import CARRIED_CHANGES
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.harness.history.message_record import MessageRecord
@@ -27,7 +28,6 @@ _LOG_PLACE: Final = re.compile(rb"\] \[[A-Z]+\] \[(\w+\.rs:\d+)\]")
 _SERIES: Final = re.compile(rb"\ntikv_(?!engine_)(\w++)(?<!_bucket)(?<!_sum)(\{[^}\n]*\})? (?!0\n)")
 _GAUGE: Final = re.compile(rb"# TYPE tikv_(\w+) gauge")
 _LABEL: Final = re.compile(r'\w+="([^"\d]+)"')  # values with digits name stores, threads, addresses or levels
-_OF_REGIONS: Final = ("split", "prepare-merge", "commit-merge", "rollback-merge", "change-members")
 _OF_PEERS: Final = ("vote", "transfer-vote", "snapshot")
 
 
@@ -98,4 +98,4 @@ def _events_in(message: Message) -> Iterator[tuple[str, int]]:
     """Yield each event with a number that is the same in all messages about it."""
     if message.type in _OF_PEERS:
         yield message.type, message.index if message.type == "snapshot" else message.term
-    yield from ((each.command.kind, each.index) for each in message.entries if each.command.kind in _OF_REGIONS)
+    yield from ((each.command.kind, each.index) for each in message.entries if each.command.kind in CARRIED_CHANGES)
