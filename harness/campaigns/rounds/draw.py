@@ -124,7 +124,10 @@ def _draw_follow_up(tally: RoundsTally, parent: Recipe, exposure: Exposure) -> R
         stream = Streams(tally.seed)("follow-up", tally.drawn)
         _, workload_options = draw_options(stream, workload, tally.given, lacking, None)
     options = dict(parent.options)
-    if exposure.read_from in open_options(workload, tally.given, lacking).get("read-from", ()):
+    choices = open_options(workload, tally.given, lacking)
+    if workload != parent.workload and "tick-ms" in options.keys() & choices.keys():
+        options["tick-ms"] = min(options["tick-ms"], max(choices["tick-ms"]))
+    if exposure.read_from in choices.get("read-from", ()):
         options["read-from"] = exposure.read_from
         options.pop("staleness", None)
     nemeses = tuple(name for name in tally.nemeses if name in (*parent.nemeses, exposure.nemesis))

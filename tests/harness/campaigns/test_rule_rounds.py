@@ -78,6 +78,13 @@ def test_variants_keep_what_the_user_has_fixed():
     assert drawn(tally, 3) == [PARENT] * 3
 
 
+def test_a_variant_with_the_bank_does_not_inherit_the_longest_tick():
+    tally = search_after(broken("one-lock"))
+    tally.rounds[0].recipe = Recipe("scans", 7, ("raft",), {"tick-ms": 1000})
+    ticks = {each.workload: each.options["tick-ms"] for each in drawn(tally, 3)}
+    assert ticks == {"bank": 400, "append": 1000}
+
+
 def test_many_broken_rules_leave_half_of_the_rounds_to_the_search():
     tally = search_after(*(broken(f"rule{number}") for number in range(9)))
     assert sum(each.seed == PARENT.seed for each in drawn(tally, 19)) == 10
