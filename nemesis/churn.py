@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Sequence
-from typing import Final
+from typing import Final, cast
 
 from quorumquake.cluster.api import AIM_AT_CHANGES, BEGINS_THERE, Evidence, Faults
+from quorumquake.cluster.api.raft import RaftMessages
 from quorumquake.harness.config.option_types import whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
@@ -20,7 +21,8 @@ EVERY_NS: Final = 10 * SECOND  # between two rounds, a fault that must be alone 
 GRACE_S: Final = 1.5  # for the changes that are under way when a round is over
 LANES: Final = 6  # changes at a time, each in its own part of the keys; other faults block many of them
 MOVE_ONE_IN: Final = 5  # cycles; a move takes several times as long as a split and a merge
-PAUSE_S: Final = 0.2  # between two cycles of a lane; PD may refuse every order at once
+PAUSE_S: Final = 0.2  # between two cycles of a lane
+LONGEST_PAUSE_S: Final = 1.6  # the pause doubles after each failure, because PD may refuse every order at once
 MOST_BORDERS: Final = 16  # so that merges that fail cannot leave ever more regions
 
 
@@ -82,23 +84,52 @@ class Churn(InstantFault):
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(ends_at + GRACE_S), asyncio.TaskGroup() as lanes:
                 for turn, at in enumerate(range(0, len(borders), size), start=plan["id"]):
-                    lanes.create_task(_churn(situation.faults, borders[at : at + size], turn, ends_at, counts))
+                    lanes.create_task(_Lane(situation.faults, borders[at : at + size], counts).work(turn, ends_at))
         return [], Evidence(any(counts.values()), counts)
 
 
-async def _churn(faults: Faults, borders: Sequence[bytes], turn: int, ends_at: float, counts: dict[str, int]) -> None:
-    """Until ``ends_at``, split and merge, and sometimes move a replica. Add what PD confirms to ``counts``."""
+class _Lane:
+    """Changes the regions at some ``borders``, one at a time, and adds what PD confirms to ``counts``.
 
-    async def count(change: str, order: Awaitable[Evidence]) -> Evidence:
+    It merges what is split before it splits elsewhere: each further region slows the stores and the scans.
+    """
+
+    def __init__(self, faults: Faults, borders: Sequence[bytes], counts: dict[str, int]) -> None:
+        self._faults = faults
+        self._borders = borders
+        self._counts = counts
+        self._unmerged = [border for border in borders if self._is_split_at(border)]
+
+    async def work(self, turn: int, ends_at: float) -> None:
+        """Until ``ends_at``, split and merge, and sometimes move a replica."""
+        now = asyncio.get_running_loop().time
+        pause_s = PAUSE_S
+        while now() < ends_at:
+            turn += 1
+            pause_s = PAUSE_S if await self._change(turn) else min(2 * pause_s, LONGEST_PAUSE_S)
+            await asyncio.sleep(min(pause_s, ends_at - now()))
+
+    async def _change(self, turn: int) -> bool:
+        """Carry out one cycle; return whether PD has confirmed all of it."""
+        border = self._borders[turn % len(self._borders)]
+        if turn % MOVE_ONE_IN == 0:
+            return (await self._count("moves", self._faults.transfer_region(border))).verified
+        if self._unmerged:
+            border = self._unmerged.pop(0)
+        # An old border may have gone meanwhile. Without a split, the merge would remove one of the workload's.
+        if not has_border(await self._count("splits", self._faults.split_region(border))):
+            return False
+        merge = await self._count("merges", self._faults.merge_region(border))
+        if not merge.verified:
+            self._unmerged.append(border)
+        return merge.verified
+
+    async def _count(self, change: str, order: Awaitable[Evidence]) -> Evidence:
         evidence = await attempt(order)
-        counts[change] += int(evidence.verified)
+        self._counts[change] += int(evidence.verified)
         return evidence
 
-    while asyncio.get_running_loop().time() < ends_at:
-        turn += 1
-        border = borders[turn % len(borders)]
-        if turn % MOVE_ONE_IN == 0:
-            await count("moves", faults.transfer_region(border))
-        elif has_border(await count("splits", faults.split_region(border))):
-            await count("merges", faults.merge_region(border))
-        await asyncio.sleep(PAUSE_S)
+    def _is_split_at(self, border: bytes) -> bool:
+        members_of = cast("RaftMessages", self._faults).members_of
+        before, after = members_of(border.removesuffix(b"~")), members_of(border)
+        return bool(before and after and before.region != after.region)
