@@ -21,7 +21,7 @@ from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.harness.core import reach
 from quorumquake.harness.core.reach import LONG_VALUES, ROWS, Reach, sum_known
 
-EVERY_S: Final = 15.0  # as Prometheus does it; a server that crashes loses what it has counted since
+EVERY_S: Final = 30.0  # a page takes much CPU time, but a server that crashes loses what it has counted since
 READ_S: Final = 3.0  # for a page
 BEFORE_END_S: Final = 1.0  # the same if a fault waits for it
 PAGE_BYTES: Final = 64 * 2**20  # a page has 2 MB
@@ -33,6 +33,7 @@ _LINE: Final = re.compile(
     rb"|pd_request_duration_seconds_count|storage_mvcc_gc_delete_versions_sum"
     rb"))(?:\{([^}\n]{0,500})\})? (\d{1,20}(?:\.\d{1,20})?(?:e\+?\d\d?)?)(?=\s|$)"
 )
+_UNCOMPRESSED: Final = {"Accept-Encoding": "identity"}  # gzip would take CPU time from a store under load
 _OWN_KEYS: Final = 1  # in the column family of long values: the identity of the store
 
 
@@ -203,9 +204,10 @@ class StoreMeter:
         if self._api is None or self._client is None:
             return None
         content = bytearray()
+        headers = _UNCOMPRESSED if self.every_s else {}
         try:
             url = self._api.access.url(address, "/metrics")
-            async with asyncio.timeout(limit_s), self._client.stream("GET", url) as answer:
+            async with asyncio.timeout(limit_s), self._client.stream("GET", url, headers=headers) as answer:
                 async for part in answer.raise_for_status().aiter_bytes():
                     content += part
                     if len(content) > PAGE_BYTES:

@@ -31,6 +31,7 @@ T = TypeVar("T")
 _PAUSE_S: Final = 0.1
 _LONGEST_PAUSE_S: Final = 0.5  # under churn, several faults wait at once, and their questions take CPU from the servers
 _OWN_SAFE_POINT: Final = ("keyspace_level", "keyspace_level_gc", "v2")  # in a keyspace's config, by version of PD
+_REFUSED_ORDER: Final = re.compile("failed to add operator|has abnormal peer|operator not found")
 _EVICT: Final = "evict-leader-scheduler"
 
 
@@ -413,6 +414,8 @@ class PdApi:
                 self._addresses.sort(key=lambda other: other != address)  # ask this member first next time
                 return _json(answer.text)
             failures.append(f"{address}: {answer.status_code} {answer.text.strip()[:200]}")
+            if _REFUSED_ORDER.search(answer.text):  # the other members would only ask the same leader again
+                break
         raise PdError("; ".join(failures))
 
 

@@ -12,10 +12,12 @@ from quorumquake.cluster.api import BEGINS_THERE, Evidence
 from quorumquake.cluster.api.raft import RegionMembers
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo, until
 from quorumquake.cluster.tikv.readiness import spread_leaders
+from quorumquake.cluster.tikv.shared_question import SharedQuestion
 
 OPERATION_S: Final = 10.0  # the longest that PD may take for one operation
 TAKE_OVER_S: Final = 2.0  # for a store to take the leadership of a region over; then another one is asked
 LEAD_S: Final = 30.0  # to move the leaders of all regions
+REGIONS_GAP_S: Final = 0.3  # between two questions for the regions by all faults together, which take CPU time
 BORDERS_S: Final = 10.0  # between two looks for borders that PD has removed
 
 SCHEDULERS: Final[Mapping[str, str]] = {
@@ -39,6 +41,7 @@ class PdFaults:
     def __init__(self, api: PdApi, name_at: Callable[[str], str]) -> None:
         self._api = api
         self._name_at = name_at
+        self._next_regions = SharedQuestion(api.regions, REGIONS_GAP_S).answer
         self._pd_leader: str | None = None
         self._regions: list[PdRegion] = []
         self._stores: dict[int, str] = {}  # the names of the stores by id
@@ -211,7 +214,7 @@ class PdFaults:
 
     async def merge_region(self, key: bytes) -> Evidence:
         """Merge the region of ``key`` into a neighbour; return whether PD confirms the merge, with the region ids."""
-        regions = await self._api.regions()
+        regions = await self._next_regions()
         at = next((i for i, region in enumerate(regions) if region.contains(self._api.encode(key))), None)
         if at is None or len(regions) < 2:
             return Evidence(verified=False, measured={"regions": len(regions)})
@@ -221,7 +224,7 @@ class PdFaults:
         self._borders = [key for key in self._borders if self._api.encode(key) != max(source.start, target.start)]
 
         async def merged() -> bool:
-            return source.id not in {region.id for region in await self._api.regions()}
+            return source.id not in {region.id for region in await self._next_regions()}
 
         done = False
         try:
@@ -245,7 +248,7 @@ class PdFaults:
         return Evidence((name in running) == on, {"schedulers": running})
 
     async def _region(self, key: bytes) -> PdRegion:
-        region = await self._api.region_of(key)
+        region = next((each for each in await self._next_regions() if each.contains(self._api.encode(key))), None)
         if region is None:
             raise PdError("PD knows no region of that key")
         return region

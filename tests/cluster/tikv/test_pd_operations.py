@@ -2,11 +2,13 @@
 
 import asyncio
 
+import httpx
 import msgspec
 import pytest
 
 from quorumquake.cluster.tikv import handovers, pd_operations
-from quorumquake.cluster.tikv.pd_api import PdRegion, StoreInfo
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo
 from quorumquake.cluster.tikv.pd_operations import PdFaults, drain_store
 from quorumquake.harness.core.stored_keys import encode_key
 
@@ -76,7 +78,7 @@ def test_no_order_is_left(operation, carries_out, monkeypatch):
     assert pd.orders == set()
 
 
-class ForgetfulPd:
+class ForgetfulPd(Pd):
     def __init__(self, forgets):
         self.forgets, self.running = forgets, []
 
@@ -131,3 +133,15 @@ def test_a_hand_over_replaces_an_earlier_order_and_leaves_none(store, verified, 
     pd.orders = {1}
     evidence = asyncio.run(handovers.Handovers(pd, str).hand_over(b"z", f"10.0.0.{store}:20160"))
     assert (evidence.verified, pd.orders) == (verified, set())
+
+
+@pytest.mark.parametrize(
+    ("text", "members"),
+    [("failed to add operator, maybe already have one", 1), ("region 7 has abnormal peer", 1), ("redirect failed", 3)],
+)
+def test_an_order_goes_to_further_members_unless_the_leader_has_refused_it(text, members, monkeypatch):
+    transport = httpx.MockTransport(lambda _: httpx.Response(500, text=text))
+    monkeypatch.setattr(Access, "http_client", lambda *_: httpx.AsyncClient(transport=transport))
+    with pytest.raises(PdError) as raised:
+        asyncio.run(PdApi(["pd1:1", "pd2:1", "pd3:1"]).merge(7, 8))
+    assert str(raised.value).count(text) == members

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/pingcap/log"
+	"github.com/tikv/client-go/v2/config"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
@@ -73,6 +74,8 @@ func drive(o options, out io.Writer) error {
 	if len(o.arguments) > 0 {
 		access.UseRoutes(o.arguments)
 	}
+	// A logical client runs one operation at a time, and would open four connections to each store after each fault.
+	config.UpdateGlobal(func(all *config.Config) { all.TiKVClient.GrpcConnectionCount = 1 })
 	parts := driver.Parts{Access: o.settings, Zone: o.zone, Faults: faults.NewSwitchboard()}
 	if o.tracePath != "" {
 		parts.Trace = trace.Open(o.tracePath)
