@@ -90,6 +90,7 @@ def test_monotonic_clocks_never_go_back_while_rates_change(start, language):
 
 @pytest.mark.parametrize("language", LANGUAGES)
 @pytest.mark.parametrize("wrong", ["wall", "back"])
+@pytest.mark.timeout(300)  # a hammer that detects nothing takes all cores for ever
 def test_the_hammer_detects_wrong_readings(start, language, wrong):
     hammer = start(language, "hammer", 0)
     hammer.line()

@@ -142,6 +142,8 @@ static int hammer(int count, char **arguments)
         pthread_create(&threads[n], NULL, read_clocks, (void *)n);
     pthread_t disturber;
     pthread_create(&disturber, NULL, disturb, NULL);
+    while (!readings) /* without an earlier reading, a step back would go unnoticed */
+        usleep(100);
     puts("ready");
     fflush(stdout);
     while (getchar() != EOF)
