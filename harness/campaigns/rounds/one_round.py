@@ -202,12 +202,19 @@ def run_round(order: RoundOrder) -> RoundResult:
         ended = _run_programs(order, scratch) if order.recipe.workload == PROGRAMS else _run_workload(order, scratch)
         folder = _folder_in(scratch)
         if folder:
-            ended.states += sorted(recorded_states(RunFolder(folder)))
+            _add_recorded_states(ended, folder)
         ended.overhead_s = time.monotonic() - began - ended.testing_s
         if not ended.findings or folder is None:
             return RoundResult(ended)
         archive = Path(shutil.make_archive(str(Path(scratch) / "run"), "zip", folder))
         return RoundResult(ended, f"{folder.name.partition('-')[0]}-round{order.number}", archive.read_bytes())
+
+
+def _add_recorded_states(ended: Round, folder: Path) -> None:
+    try:
+        ended.states += sorted(recorded_states(RunFolder(folder)))
+    except Exception:  # noqa: BLE001 (states only guide the search, so the round keeps its findings and its folder)
+        traceback.print_exc()
 
 
 def _run_workload(order: RoundOrder, scratch: str) -> Round:

@@ -1,11 +1,13 @@
 """What steers a search on real servers: rare states, the share of the bank, and a corpus. And the page of a search."""
 
 from collections import Counter
+from pathlib import Path
 
 import pytest
 
 from quorumquake.harness.campaigns.folders import write_search_report
 from quorumquake.harness.campaigns.loop import Limits, carry_out
+from quorumquake.harness.campaigns.rounds import one_round
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
 from quorumquake.harness.campaigns.rounds.draw import draw_next, usual_nemeses
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, plan_round
@@ -127,3 +129,19 @@ def test_the_page_has_the_findings_and_then_the_new_states(tmp_path, last, words
     page = write_search_report(tmp_path).read_text()
     assert page.index("a read is old") < page.index(words)
     assert words in rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY))
+
+
+def test_a_round_keeps_its_finding_and_its_folder_if_its_states_cannot_be_read(tmp_path, monkeypatch, capsys):
+    finding = Finding("lost-update", "lost-update", "An update was lost.")
+
+    def run_workload(order, scratch):
+        (folder := Path(scratch, "bank", "20260101T000000Z-seed1")).mkdir(parents=True)
+        (folder / "history.jsonl").touch()
+        return Round(order.number, order.recipe, ExitCode.ANOMALY, [finding])
+
+    monkeypatch.setattr(one_round, "_run_workload", run_workload)
+    monkeypatch.setattr(one_round, "recorded_states", lambda _: 1 / 0)
+    result = one_round.run_round(RoundOrder(1, Recipe("bank", 1, ("kill",), {}), 90, {}, scratch=str(tmp_path)))
+    assert result.ended.findings == [finding]
+    assert b"history.jsonl" in result.archive
+    assert "ZeroDivisionError" in capsys.readouterr().err
