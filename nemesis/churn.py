@@ -24,6 +24,7 @@ MOVE_ONE_IN: Final = 5  # cycles; a move takes several times as long as a split 
 PAUSE_S: Final = 0.2  # between two cycles of a lane
 LONGEST_PAUSE_S: Final = 1.6  # the pause doubles after each failure, because PD may refuse every order at once
 MOST_BORDERS: Final = 16  # so that merges that fail cannot leave ever more regions
+_AFTER_KEY: Final = b"~"
 
 
 def spare_border(keys: Sequence[bytes], number: int) -> bytes:
@@ -32,7 +33,7 @@ def spare_border(keys: Sequence[bytes], number: int) -> bytes:
     It is none of the workload's keys, so a merge there keeps the regions with which the run began.
     """
     step = -(-len(keys) // MOST_BORDERS)
-    return keys[number - number % step] + b"~"
+    return keys[number - number % step] + _AFTER_KEY
 
 
 async def attempt(order: Awaitable[Evidence]) -> Evidence:
@@ -131,5 +132,5 @@ class _Lane:
 
     def _is_split_at(self, border: bytes) -> bool:
         members_of = cast("RaftMessages", self._faults).members_of
-        before, after = members_of(border.removesuffix(b"~")), members_of(border)
+        before, after = members_of(border.removesuffix(_AFTER_KEY)), members_of(border)
         return bool(before and after and before.region != after.region)

@@ -229,7 +229,11 @@ class PdApi:
 
     async def region_of(self, key: bytes) -> PdRegion | None:
         """Return the region of a key."""
-        return next((region for region in await self.regions() if region.contains(self.encode(key))), None)
+        return self.region_among(await self.regions(), key)
+
+    def region_among(self, regions: Sequence[PdRegion], key: bytes) -> PdRegion | None:
+        """Return the one of these regions that has a key."""
+        return next((region for region in regions if region.contains(self.encode(key))), None)
 
     async def replicas(self) -> int:
         """Return the configured number of replicas of a region."""

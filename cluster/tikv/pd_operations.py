@@ -17,7 +17,7 @@ from quorumquake.cluster.tikv.shared_question import SharedQuestion
 OPERATION_S: Final = 10.0  # the longest that PD may take for one operation
 TAKE_OVER_S: Final = 2.0  # for a store to take the leadership of a region over; then another one is asked
 LEAD_S: Final = 30.0  # to move the leaders of all regions
-REGIONS_GAP_S: Final = 0.3  # between two questions for the regions by all faults together, which take CPU time
+REGIONS_GAP_S: Final = 0.3  # between two questions for the regions, which all orders to PD share
 BORDERS_S: Final = 10.0  # between two looks for borders that PD has removed
 
 SCHEDULERS: Final[Mapping[str, str]] = {
@@ -103,7 +103,7 @@ class PdFaults:
 
     def members_of(self, key: bytes) -> RegionMembers | None:
         """The leader and the followers of the region of ``key``, as of the last ``look``; None without a leader."""
-        region = next((region for region in self._regions if region.contains(self._api.encode(key))), None)
+        region = self._api.region_among(self._regions, key)
         if region is None or region.leader not in self._stores:
             return None
         followers = sorted(self._store_name(store) for store in region.stores if store != region.leader)
@@ -248,7 +248,7 @@ class PdFaults:
         return Evidence((name in running) == on, {"schedulers": running})
 
     async def _region(self, key: bytes) -> PdRegion:
-        region = next((each for each in await self._next_regions() if each.contains(self._api.encode(key))), None)
+        region = self._api.region_among(await self._next_regions(), key)
         if region is None:
             raise PdError("PD knows no region of that key")
         return region

@@ -17,6 +17,8 @@ class Pd:
     """PD with two regions on two of three stores. It carries out its orders, or never does."""
 
     encode = staticmethod(encode_key)
+    region_among = PdApi.region_among
+    region_of = PdApi.region_of
 
     def __init__(self, carries_out):
         self.carries_out = carries_out
@@ -27,9 +29,6 @@ class Pd:
 
     async def regions(self):
         return self.found
-
-    async def region_of(self, key):
-        return next(region for region in self.found if region.contains(encode_key(key)))
 
     async def stores(self):
         return [StoreInfo(number, f"10.0.0.{number}:20160", "v1", "Up", 2) for number in (1, 2, 3)]
