@@ -68,11 +68,16 @@ def require_told(setup, role, key):
     assert any(line.startswith(f"{key} ") for line in setup.describe()[FIELD[role]])
 
 
-@pytest.mark.parametrize("options", [{}, {"deep": True}])
-def test_a_log_for_a_file_goes_to_the_output_of_the_container(set_up, options):
+@pytest.mark.parametrize(("options", "file"), [({}, None), ({"deep": True}, "/dev/stderr")])
+def test_a_log_for_a_file_goes_to_the_output_of_the_container(set_up, options, file):
     setup, settings = set_up("tikv", (CASES / "log-goes-to-a-file.toml").read_text(), **options)
-    assert "log.file.filename" not in settings
+    assert settings.get("log.file.filename") == file
     require_told(setup, "tikv", "log.file.filename")
+
+
+def test_a_deep_store_never_rotates_its_output_away(set_up):
+    _, settings = set_up("tikv", "log-rotation-size = '1MB'\n[log.file]\nmax-size = 1\n", deep=True)
+    assert settings["log.file.max-size"] == 0
 
 
 def test_a_raft_log_on_another_disk_moves_to_the_disk_of_the_node(set_up):

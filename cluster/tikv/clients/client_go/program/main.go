@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -38,6 +39,9 @@ import (
 func main() {
 	endWithParent()
 	debug.SetGCPercent(400) // the heap is small, and each collection takes CPU time from the cluster under test
+	if os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(max(1, runtime.GOMAXPROCS(0)/2)) // so do idle threads, which spin to look for work
+	}
 	if len(os.Args) == 2 && os.Args[1] == "-relay" {
 		if err := relay.Serve(os.Stdin); err != nil {
 			fmt.Fprintln(os.Stderr, err)
