@@ -174,6 +174,11 @@ def store_layers(options: DockerOptions) -> dict[str, dict[str, Any]]:
     layers = {_OPTION_OF_LAYER[name]: layer_named(name) for name in options.kv_layers}
     if options.tick_ms:
         layers["--tick-ms"] = settings_for_tick(options.tick_ms)
+    if options.small_limits:
+        limits = layer_named("small-limits")
+        layers["--small-limits"] = functools.reduce(
+            laid_over, (limits[each] for each in options.small_limits.split(","))
+        )
     return layers
 
 

@@ -56,6 +56,7 @@ from quorumquake.harness.config.option_types import (
     text,
     whole_number,
 )
+from quorumquake.harness.config.small_limits import LIMIT_NAMES, SMALL_LIMITS
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import SECOND
@@ -82,6 +83,12 @@ class DockerOptions:
     subnet: str = docker_option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.")
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
+    small_limits: str | None = docker_option(
+        None,
+        SMALL_LIMITS,
+        f"Limits of TiKV to make so small that a run meets them: all, or some of {', '.join(LIMIT_NAMES)}.",
+        off=None,
+    )
     deep: bool = False  # whether the settings of a deep run lie over TiKV's configuration
     api_v2: bool = False  # whether the settings of API version 2 lie over it
     api_v1: bool = False  # forces API version 1 if the user's file asks for 2

@@ -45,6 +45,7 @@ _WAYS: Final = {
 }
 _WITHOUT_SETTING: Final = {
     "vary-settings": False,
+    "small-limits": "",
     "kv-config": "",
     "pd-config": "",
     "value-size": NONE,

@@ -1,0 +1,31 @@
+"""The values of ``--small-limits``. Their settings are in ``cluster/tikv/config/tikv-small-limits.toml``."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorumquake.harness.config.option_types import NAMES, OptionType
+
+LIMIT_NAMES: Final = (
+    "memory-locks",
+    "lock-waits",
+    "write-queue",
+    "read-queue",
+    "bandwidth",
+    "caches",
+    "compactions",
+    "buckets",
+    "load-splits",
+)
+_ALL: Final = "all"
+
+
+def _listed(value: Any) -> str | None:
+    """Return the names in a fixed order, with commas. It spells ``all`` out, so a stored run gains no later limit."""
+    names = set(NAMES.convert(value)) if value not in (None, "") else set()
+    if not names <= {_ALL, *LIMIT_NAMES}:
+        raise ValueError
+    return ",".join(name for name in LIMIT_NAMES if name in names or _ALL in names) or None
+
+
+SMALL_LIMITS: Final = OptionType("a,b", f"all, none, or some of {', '.join(LIMIT_NAMES)}", _listed)
