@@ -72,7 +72,7 @@ def test_the_deep_settings_lie_over_ours_and_over_those_of_the_user(tmp_path):
     assert (
         ours["rocksdb"]["writecf"]["write-buffer-size"] == theirs["rocksdb"]["writecf"]["write-buffer-size"] == "64KB"
     )
-    assert (ours["log"], ours["storage"]["reserve-space"]) == (config()["log"], config()["storage"]["reserve-space"])
+    assert (ours["log"]["level"], ours["storage"]["reserve-space"]) == ("info", "0MB")
     assert (theirs["gc"]["x"], theirs["rocksdb"]["writecf"]["compression-per-level"]) == (1.5, ["no"])
     assert config("pd", deep=True) == config("pd")
     file.write_text("this is no TOML\n")
