@@ -7,12 +7,7 @@ import time
 from contextlib import contextmanager
 
 from tests.support.beds import require_bed
-
-
-def free_port():
-    with socket.socket() as server:
-        server.bind(("127.0.0.1", 0))
-        return server.getsockname()[1]
+from tests.support.ports import free_port
 
 
 def listens(host, port):

@@ -12,8 +12,9 @@ import time
 import pytest
 
 from tests.support.beds import DASK
-from tests.support.dask_cluster import dask_cluster, free_port
+from tests.support.dask_cluster import dask_cluster
 from tests.support.forked import quorumquake
+from tests.support.ports import free_port
 
 EXPLORE = [sys.executable, "-m", "quorumquake", "explore", "append", "--format", "json"]
 

@@ -16,8 +16,9 @@ from quorumquake.harness.config.database_url import password_of, take_password
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from tests.cluster.sim.clients import read_now
 from tests.support.beds import SQL
+from tests.support.ports import free_port
 from tests.support.sql.fixtures import on_database, running
-from tests.support.sql.servers import SERVERS, free_port, query
+from tests.support.sql.servers import SERVERS, query
 
 SECRET = "hunter2"
 PASSWORD = f"{SECRET}@/#é"

@@ -19,9 +19,10 @@ from quorumquake.harness.run.plan import make_spec, plan_run
 from tests.cluster.sim.clients import write
 from tests.servers.sql.test_runs import search
 from tests.support.beds import SQL
+from tests.support.ports import free_port
 from tests.support.sql.commit_race import met_commit_race
 from tests.support.sql.fixtures import on_database, running
-from tests.support.sql.servers import Mariadb, Pgbouncer, Postgresql, Standby, free_port, query
+from tests.support.sql.servers import Mariadb, Pgbouncer, Postgresql, Standby, query
 
 SESSION = "SELECT name, setting FROM pg_settings UNION ALL SELECT name, statement FROM pg_prepared_statements"
 

@@ -6,7 +6,6 @@ import itertools
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
 import time
@@ -15,14 +14,9 @@ from pathlib import Path
 from quorumquake.cluster.sql.connection import SqlError
 from quorumquake.cluster.sql.store import connect
 from tests.support.beds import require_bed
+from tests.support.ports import free_port
 
 START_S = 120
-
-
-def free_port():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
 
 
 def find_program(name):

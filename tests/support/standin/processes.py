@@ -9,7 +9,6 @@ import ctypes
 import os
 import pickle
 import signal
-import socket
 import subprocess
 import time
 import traceback
@@ -23,6 +22,7 @@ import pytest
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.cluster.tikv.external import ExternalCluster
+from tests.support.ports import free_port
 from tests.support.processes import stands_still
 from tests.support.standin.certificates import security_table
 
@@ -84,7 +84,7 @@ class StandIn:
     ) -> None:
         self._access, self._tls = access, access.ssl_context()
         self.folder = folder
-        ports = _free_ports(2 + stores)
+        ports = [free_port() for _ in range(2 + stores)]
         self.pd_address = f"{host}:{ports[0]}"
         self.url = f"pd://{self.pd_address}"
         for role in ("pd", "tikv"):
@@ -200,11 +200,3 @@ def _store(binaries: Path, name: str, pd: str) -> list[str]:
     program = str(binaries / "tikv-server")
     logs = [f"--log-file={name}.log", "--log-level=warn"]
     return [program, f"--data-dir={name}", f"--pd-endpoints={pd}", "--raft-tick=200ms", "--config=tikv.toml", *logs]
-
-
-def _free_ports(count: int) -> list[int]:
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
