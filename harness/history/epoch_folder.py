@@ -111,6 +111,12 @@ def epochs_of(run: RunFolder) -> list[EpochFolder]:
     return [EpochFolder(run, number) for number in sorted({0, *(int(name) for name in names if name.isdecimal())})]
 
 
+def _begun_epochs(run: RunFolder) -> list[EpochFolder]:
+    """Return the epochs, without a last one whose folder is empty: a kill can come before its first file."""
+    *earlier, last = epochs_of(run)
+    return earlier if earlier and not any(last.path.glob("*")) else [*earlier, last]
+
+
 def prune_files(run: RunFolder, name: str, most_bytes: int) -> bool:
     """Remove the file ``name`` of the oldest checked epochs until the others fit ``most_bytes``. Raises OSError.
 
@@ -162,7 +168,7 @@ def joint_sha256(of_common: str, of_epochs: Iterable[str]) -> str:
 
 def sha256_of(run: RunFolder) -> str:
     """Read all histories of a long run, and return their ``joint_sha256``."""
-    sources = (epoch.open() for epoch in epochs_of(run))
+    sources = (epoch.open() for epoch in _begun_epochs(run))
     return joint_sha256(Source.open(common_history(run)).sha256(), (each.sha256() for each in sources if each.size))
 
 
@@ -172,7 +178,7 @@ def all_entries(run: RunFolder) -> Iterator[Op]:
     Raises:
         UsageError: a history is damaged or missing.
     """
-    unopened = iter(epochs_of(run))
+    unopened = iter(_begun_epochs(run))
     heap: list[tuple[int, int, Op, Iterator[Op]]] = []
 
     def push(number: int, entries: Iterator[Op]) -> None:

@@ -9,9 +9,10 @@ import time
 import pytest
 
 from quorumquake.harness.check import background
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.features import resources
 from quorumquake.harness.features.epochs import feature as live
-from quorumquake.harness.history.epoch_folder import all_entries
+from quorumquake.harness.history.epoch_folder import EpochFolder, all_entries, epochs_of, sha256_of
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.stored import judge_run
 from tests.conftest import checkers_pass
@@ -37,6 +38,19 @@ def test_after_a_kill_all_that_was_recorded_is_judged(tmp_path):
     )
     counts = results.details_of("stats")["operations"]
     assert counts["ok"] + counts["fail"] + counts["info"] == recorded >= 350
+
+
+def test_a_kill_before_the_first_file_of_an_epoch_leaves_the_history_readable(tmp_path):
+    quorumquake("run", "bank", "--nemesis", "none", "--time-limit", "3", "--epoch-size", "50", cwd=tmp_path)
+    folder = RunFolder.open(tmp_path / "runs/latest")
+    before = list(all_entries(folder)), sha256_of(folder)
+    epoch = EpochFolder(folder, len(epochs_of(folder)))
+    epoch.path.mkdir()
+    assert (list(all_entries(folder)), sha256_of(folder)) == before
+
+    epoch.summary.touch()  # so it once had a history
+    with pytest.raises(UsageError, match="cannot read a history"):
+        list(all_entries(folder))
 
 
 def test_a_run_ends_in_order_when_the_disk_runs_low(tmp_path, monkeypatch):
