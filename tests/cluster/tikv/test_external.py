@@ -20,6 +20,7 @@ from quorumquake.cluster.tikv.clients import tikv_client as tikv_wheel
 from quorumquake.cluster.tikv.clients.tikv_client import TikvStore
 from quorumquake.cluster.tikv.external import REASON, ExternalCluster
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from tests.support.ports import free_port
 
 
 @pytest.fixture
@@ -31,8 +32,7 @@ def silent_port() -> Iterator[int]:
 
 @pytest.fixture
 def dead_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
+    return free_port()
 
 
 def run_bank(url: str, folder: Path) -> list[str]:

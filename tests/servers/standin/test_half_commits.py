@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import socket
 import subprocess
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -19,6 +18,7 @@ from quorumquake.harness.history.history import History
 from tests.support import forked
 from tests.support.needs import GO_ENVIRONMENT, need_go, need_tikv_client
 from tests.support.paces import until_enough
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("fake-cluster")]
 
@@ -49,8 +49,7 @@ def fake_cluster(fake_cluster_program: Path) -> Iterator[Callable[..., str]]:
     running: list[subprocess.Popen[str]] = []
 
     def start(*options: str) -> str:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            address = f"127.0.0.1:{free.getsockname()[1]}"
+        address = f"127.0.0.1:{free_port()}"
         words = [str(fake_cluster_program), "-listen", address, *options]
         running.append(subprocess.Popen(words, stdout=subprocess.PIPE, text=True))
         assert running[-1].stdout.readline() == "ready\n"
