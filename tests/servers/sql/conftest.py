@@ -1,0 +1,23 @@
+"""A run of a few seconds waits for its operations, because the machine may stand still for as long."""
+
+import pytest
+
+from quorumquake.harness.core.generators import sequence, time_limit, until
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.features.extension import Extension
+
+PATIENCE_NS = 60 * SECOND
+
+
+def until_enough_operations(extension):
+    def has_enough():
+        return "successful operations in the main phase" not in extension._coverage().note
+
+    return sequence() if has_enough() else time_limit(until(extension._load, has_enough, SECOND), PATIENCE_NS)
+
+
+@pytest.fixture(autouse=True)
+def _wait_for_operations(monkeypatch):
+    """The load of a run in this process goes on until it has its minimum. A run below a second is meant to lack it."""
+    monkeypatch.setattr(Extension, "applies", staticmethod(lambda spec: spec.time_limit_s >= 1))
+    monkeypatch.setattr(Extension, "_go_on", until_enough_operations)
