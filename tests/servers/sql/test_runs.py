@@ -13,7 +13,7 @@ import pytest
 from quorumquake.harness.config.option_types import ISOLATION_LEVELS
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.features.extension import Extension
+from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
@@ -78,7 +78,7 @@ def test_every_workload_is_valid_with_its_defaults(sql_server, workload, level, 
 
 
 def test_these_tests_bear_a_machine_that_stands_still_for_a_whole_run(postgresql, judged, monkeypatch):
-    monkeypatch.setattr(Extension, "observe", lambda _, op: time.sleep(1.5 if op.index == 0 else 0))
+    monkeypatch.setattr(ExitWatch, "observe", lambda _, op: time.sleep(1.5 if op.index == 0 else 0))
     results, _ = judged(workload="ingest", cluster=postgresql.url, time_limit=1, rate=150)
     assert results.valid is True, results.verdicts
 
