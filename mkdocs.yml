@@ -93,6 +93,7 @@ nav:
       - reference/settling.md
       - reference/stalls.md
       - reference/failpoints.md
+      - reference/inside-stores.md
       - reference/planted-bugs.md
       - reference/gate-file.md
       - reference/hosts-file.md

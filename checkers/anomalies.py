@@ -293,19 +293,21 @@ _OF_FEED: Final = {
         "A copy that applied the change feed up to a resolved timestamp has too much or too little money."),
 }  # fmt: skip
 _OF_PROGRAMS: Final = {
-    "uncommitted-read": Description("fuzz", "Read of an uncommitted value",
+    "uncommitted-read": Description("fuzz, weak-reads", "Read of an uncommitted value",
         "A call returned a value that no transaction had committed."),
     "wrong-snapshot": Description("fuzz", "Wrong snapshot",
         "A read did not return the newest version at its timestamp."),
     "stale-snapshot": Description("fuzz", "Stale snapshot",
         "A snapshot that was taken after a commit had returned lies before that commit."),
-    "outdated-answer": Description("fuzz", "Outdated answer",
+    "outdated-answer": Description("fuzz, weak-reads", "Outdated answer",
         "A lock, or a get at the highest timestamp, missed a commit that came before it."),
     "missed-conflict": Description("fuzz", "Missed conflict",
         "A transaction committed, although another one had written a key that it wrote or locked."),
     "duplicate-insert": Description("fuzz", "Duplicate insert", "An insert of a key that existed was committed."),
     "wrong-retry": Description("fuzz", "Wrong answer to a repeated request",
         "The answer to a request was lost, and its repetition got one that the first could not have got."),
+    "lost-lock": Description("fuzz", "Broken rule: lost lock",
+        "A pessimistic lock vanished without a request, an expiry, a restart, or a change of its leader or region."),
     "stuck-call": Description("fuzz", "Call that does not return",
         "A call repeatedly stayed open after all other transactions had ended and their locks had expired."),
 }  # fmt: skip

@@ -8,7 +8,7 @@ import shutil
 import socket
 import tempfile
 import time
-from collections.abc import Coroutine, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Coroutine, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Literal, TypeVar
@@ -19,6 +19,7 @@ from quorumquake.cluster.api import (
     AIM_AT_CHANGES,
     KEEP_OUTAGES,
     PLACE_REPLICAS,
+    READ_WEAKLY,
     RELAY_RAFT,
     REPLACE_NODES,
     SET_FAILPOINTS,
@@ -29,6 +30,7 @@ from quorumquake.cluster.api import (
     OnStep,
     ignore_step,
 )
+from quorumquake.cluster.api.inside_stores import CHANGE_SETTINGS, DAMAGE_FILES, SLOW_THREADS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
@@ -50,16 +52,19 @@ from quorumquake.cluster.hosts.docker.objects import (
 )
 from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER, lock_cluster, own_identity, temporary_folder
 from quorumquake.cluster.hosts.host import STOP_S, Host, MachineLimits
+from quorumquake.cluster.hosts.threads import ServerThreads, why_no_slow_threads
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.saved_docker import save_data
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.cluster import TikvCluster
+from quorumquake.cluster.tikv.damaged_stores import DamagedStores, why_irreplaceable
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.handovers import Handovers
-from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec
+from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec, replicas_of
 from quorumquake.cluster.tikv.leases import why_no_drift
+from quorumquake.cluster.tikv.live_settings import StoreSettings, why_no_live_settings
 from quorumquake.cluster.tikv.outages import TikvOutages
 from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
@@ -133,8 +138,9 @@ class DockerCluster(TikvCluster):
             self.disks = ServerDisks(
                 self.servers, lambda: {h.name: h.disk for h in self.hosts.values() if h.disk and h.network}
             )
-            if self.clocks:
-                self.clocks.traceable = self.disks.unhindered
+        self._threads = ServerThreads(self.servers)
+        if self.clocks:
+            self.clocks.traceable = self._traceable
         self.delays = Delays(self.networks, self.reachable)
         self.zoned: ZonedCluster | None = None
         self.failpoints = StoreFailpoints(self.servers, self._read_log)
@@ -146,7 +152,9 @@ class DockerCluster(TikvCluster):
         self._outages = TikvOutages(self, self._renew_member)
         # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
         own = (self.clocks, self.disks, self.failpoints, Handovers(self.api, self.servers.name_at), _Membership(self))
-        self.faults = CombinedFaults(self.delays, *self.faults.parts, *own, self.relay, self._outages)
+        damaged = self.disks and DamagedStores(self, self.disks.of, self._read_log, self._furnish)
+        inside = (self._threads, StoreSettings(self.servers), damaged)
+        self.faults = CombinedFaults(self.delays, *self.faults.parts, *own, *inside, self.relay, self._outages)
         self.upgrades = NodeUpgrades(self, next_release, self._replace) if next_release else None
         self._logs_since = time.time()
         self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
@@ -158,6 +166,14 @@ class DockerCluster(TikvCluster):
         """Choose the configuration of new stores so that it meets the needs of a run."""
         self._needs = needs
         self.setup = StoreSetup(self.layout.options, needs, self._find_limits)
+
+    @contextlib.asynccontextmanager
+    async def _traceable(self, node: str) -> AsyncIterator[None]:
+        async with (
+            self._threads.untraced(node),
+            self.disks.unhindered(node) if self.disks else contextlib.nullcontext(),
+        ):
+            yield
 
     async def _diagnose(self, node: str) -> str:
         """Return why a new store refuses its configuration. TiKV often exits before its log has that line."""
@@ -287,6 +303,9 @@ class DockerCluster(TikvCluster):
         if self._origin == "for a run":
             found[KEEP_OUTAGES] = found[REPLACE_NODES] = Capability(available=True)
             found[RELAY_RAFT] = Capability(available=True) if self.shares_machine else locality.NEEDS_THIS_MACHINE
+            if self._client == library.CLIENT_GO:
+                found[READ_WEAKLY] = Capability(available=True)
+            found |= {name: Capability(not reason, reason) for name, reason in self._why_not_inside_stores().items()}
         if self.clocks and found["drift"].available and not self.keeps_drift and self._why_no_drift:
             found["drift"] = Capability(available=False, reason=self._why_no_drift)
         if len(self.servers.of("tikv")) <= ZONES:
@@ -296,6 +315,16 @@ class DockerCluster(TikvCluster):
         if self.zoned and len(self.zoned.zones.names) != ZONES:
             found[PLACE_REPLICAS] = Capability(available=False, reason=f"placement needs {ZONES} zones")
         return remote.possible_faults(self._engine, found) if self._remote else found
+
+    def _why_not_inside_stores(self) -> dict[str, str]:
+        options = self.layout.options
+        why_no_damage = why_irreplaceable(options.kv, replicas_of(options)) or self._why_no_disks()
+        is_plain = not self.zoned and not self.upgrades
+        return {
+            SLOW_THREADS: why_no_slow_threads() if self.shares_machine else locality.NEEDS_THIS_MACHINE.reason,
+            CHANGE_SETTINGS: why_no_live_settings(options.version),
+            DAMAGE_FILES: why_no_damage if is_plain else "damaged files do not go with zones or an upgrade",
+        }
 
     def facilities(self) -> Facilities:
         """Return the cluster's optional parts: metrics reader, proxy, node upgrader and configuration messages."""
@@ -345,6 +374,7 @@ class DockerCluster(TikvCluster):
         self.facts["machine"] = await asyncio.to_thread(locality.describe_machine, self._engine, self.shares_machine)
         if self._origin == "for a run":
             self.facts["settings"] = {role: self.setup.public_settings(role) for role in PROGRAMS}
+            self.facts["has_failpoints"] = await self.failpoints.exist()
         if self.zoned:
             self.facts |= await self.zoned.begin(on_step)
 
@@ -386,6 +416,11 @@ class DockerCluster(TikvCluster):
         if self.needs_relay and host.role == "tikv":
             add_proxy = partial(self.relay.add_store_proxy, host, [pd.address for pd in self.layout.pds])
         await host.create(CONFIG, config, disk_size(host.role, config), add_proxy)
+        await self._furnish(host.name)
+
+    async def _furnish(self, node: str) -> None:
+        """Give a server without data the files that its configuration names."""
+        host = self.hosts[node]
         for path, content in self.setup.files(host.role).items():
             await host.write_file(path, content)
 
@@ -492,8 +527,8 @@ class DockerCluster(TikvCluster):
         await self.servers.exits.look()  # an exit can be explained only while its container exists
         await self._keep_log(node)
         await self.servers[node].alone(partial(host.renew, self.layout.joining_command(node)))
-        for path, content in {CONFIG: self.setup.config("pd"), **self.setup.files("pd")}.items():
-            await host.write_file(path, content)
+        await host.write_file(CONFIG, self.setup.config("pd"))
+        await self._furnish(node)
 
     async def _read_log(self, node: str, since_ns: int) -> bytes:
         return await self.hosts[node].read_log(since_ns + (self._remote.ahead_ns if self._remote else 0))

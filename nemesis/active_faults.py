@@ -28,9 +28,9 @@ from quorumquake.nemesis.effects import (
     is_dead,
     label,
     merge_evidence,
-    reconcile,
     timeout_s,
 )
+from quorumquake.nemesis.reconcile import reconcile
 
 _OF_NODES: Final = ("process", *CLOCKS, *DISKS, "membership")  # the kinds of resources that belong to a node
 

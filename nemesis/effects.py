@@ -1,4 +1,4 @@
-"""The effects of faults, and how each resource returns to normal.
+"""The effects of faults.
 
 A fault consists of effects, such as a dead process, a skewed clock or a cut link. Each effect acts on one resource, and
 the effects in force on a resource determine its state. Injecting a fault adds effects and healing it removes them;
@@ -9,14 +9,14 @@ describes how to undo itself, and overlapping faults cannot undo each other.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, ClassVar, Final, cast
+from typing import Any, ClassVar, Final
 
 import msgspec
 
-from quorumquake.cluster.api import ClientNetwork, Cut, Degradation, Evidence, Faults
-from quorumquake.cluster.api.faults import Aims, Failpoint, Failpoints, Outages, OwnFaults
-from quorumquake.cluster.api.raft import RaftMessages, RaftRule
-from quorumquake.harness.history.faults import NO_EFFECT
+from quorumquake.cluster.api import Cut, Degradation, Evidence
+from quorumquake.cluster.api.faults import Failpoint
+from quorumquake.cluster.api.inside_stores import Damage, SettingValue
+from quorumquake.cluster.api.raft import RaftRule
 
 Resource = tuple[str, ...]  # the kind of resource, then what identifies it
 
@@ -38,6 +38,7 @@ class Dead(_NodeEffect, frozen=True):
 
     With ``power_loss``, its disk also loses what was not synced; see ``Faults.cut_power`` for ``after_start_ms``.
     With ``replaced``, the cluster gives the node up meanwhile; see ``Outages.retire``.
+    With ``damage``, the process may run on damaged files, but nothing can rely on it; a new store then takes its place.
     """
 
     acts_on = "process"
@@ -45,6 +46,7 @@ class Dead(_NodeEffect, frozen=True):
     power_loss: bool = False
     after_start_ms: int = 0
     replaced: bool = False
+    damage: Damage | None = None
 
 
 class Paused(_NodeEffect, frozen=True):
@@ -100,6 +102,21 @@ class Filled(_NodeEffect, frozen=True):
 
     acts_on = "disk-space"
     reserve_ms: int
+
+
+class Lagging(_NodeEffect, frozen=True):
+    """Threads of the node stand still in turn; see ``Threads.slow_threads``."""
+
+    acts_on = "threads"
+    pools: tuple[str, ...]
+    stall_ms: int
+
+
+class Reconfigured(_NodeEffect, frozen=True):
+    """Settings of the store have these values, until it restarts."""
+
+    acts_on = "settings"
+    settings: tuple[tuple[str, SettingValue], ...]
 
 
 class Severed(msgspec.Struct, frozen=True, tag=True):
@@ -202,7 +219,8 @@ class Armed(msgspec.Struct, frozen=True, tag=True):
 _DiskEffect = Stalled | Slowed | Filled
 _ClockEffect = Skewed | Drifting | Stepped
 _LinkEffect = Severed | Unreachable | Degraded | Late | Relayed
-Effect = Dead | Paused | _ClockEffect | _LinkEffect | Joined | Shuffling | _DiskEffect | Commanded | Armed
+_StoreEffect = Armed | Lagging | Reconfigured
+Effect = Dead | Paused | _ClockEffect | _LinkEffect | Joined | Shuffling | _DiskEffect | Commanded | _StoreEffect
 
 CLOCKS: Final = ("wall", "rate", "monotonic")  # the resources that are clocks of a node
 DISKS: Final = ("disk-access", "disk-speed", "disk-space")  # the resources of a node's disk
@@ -231,42 +249,6 @@ def label(effect: Effect) -> str:
     return f"{word} {effect.node}"
 
 
-async def reconcile(  # noqa: C901, PLR0911 (one for each kind of resource)
-    faults: Faults, resource: Resource, before: Sequence[Effect], after: Sequence[Effect]
-) -> Evidence:
-    """Bring a resource from the state that ``before`` requires to the state that ``after`` requires.
-
-    Both list the effects in the order of injection. Errors of ``faults`` pass through; the resource is then in either
-    state, and calling this again is harmless, except for a step of the monotonic clock.
-    """
-    match resource:
-        case ("process", node):
-            return await _reconcile_server(faults, node, before, after)
-        case ("wall" | "rate" | "monotonic", _):
-            return await _reconcile_clock(faults, resource, before, after)
-        case ("disk-access" | "disk-speed" | "disk-space", _):
-            return await _reconcile_disk(faults, resource, after)
-        case ("membership", node):
-            return await (faults.add_store(node) if after else faults.remove_store(node))
-        case ("own", name):
-            return await cast("OwnFaults", faults).own_fault(name, on=bool(after))
-        case ("shuffle", what):
-            return await faults.shuffle(what, on=bool(after))
-        case ("clients", *nodes):
-            return await cast("ClientNetwork", faults).cut_off_clients(nodes, on=bool(after))
-        case ("failpoints", *_):
-            armed = cast("Armed", (after or before)[-1])
-            return await cast("Failpoints", faults).set_failpoints(armed.nodes, armed.points, on=bool(after))
-        case ("links", node, *sources):
-            return await cast("Aims", faults).delay_links(sources, node, cast("Late", after[-1]).ms if after else 0)
-        case ("raft", _):
-            rule = cast("Relayed", (after or before)[-1]).rule
-            return await _reconcile_rule(cast("RaftMessages", faults), rule, on=bool(after))
-        case ("network",):
-            return await _reconcile_network(faults, before, after)
-    return await _reconcile_cut(faults, before, after)
-
-
 def is_dead(effects: Sequence[Effect]) -> bool:
     """Whether a process with these effects is dead."""
     return any(isinstance(effect, Dead) for effect in effects)
@@ -277,93 +259,9 @@ def is_replaced(effects: Sequence[Effect]) -> bool:
     return any(isinstance(effect, Dead) and effect.replaced for effect in effects)
 
 
-async def _reconcile_server(faults: Faults, node: str, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
-    """Reconcile a server's process, and its place in the cluster, which changes only while it is dead."""
-    if is_replaced(before) == is_replaced(after):
-        return await _reconcile_process(faults, node, before, after)
-    if is_replaced(after):
-        process = await _reconcile_process(faults, node, before, after)
-        place = await cast("Outages", faults).retire(node)
-    else:
-        place = await cast("Outages", faults).readmit(node)
-        process = await _reconcile_process(faults, node, before, after)
-    return Evidence(process.verified and place.verified, place.measured | process.measured)
-
-
-async def _reconcile_process(faults: Faults, node: str, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
-    if len(after) > len(before) and isinstance(new := after[-1], Dead) and new.power_loss:
-        return await faults.cut_power(node, new.after_start_ms)
-    if is_dead(after):
-        # Only a running process can react to SIGTERM; a frozen one must be killed.
-        graceful = not before and all(isinstance(effect, Dead) and effect.graceful for effect in after)
-        return await (faults.stop(node) if graceful else faults.kill(node))
-    if is_dead(before):
-        started = await faults.start(node)
-        return await faults.pause(node) if after else started
-    return await (faults.pause(node) if after else faults.resume(node))
-
-
-async def _reconcile_clock(
-    faults: Faults, resource: Resource, before: Sequence[Effect], after: Sequence[Effect]
-) -> Evidence:
-    clock, node = resource
-    last = after[-1] if after else None
-    if clock == "wall":
-        return await faults.skew(node, last.offset_ns if isinstance(last, Skewed) else 0)
-    if clock == "rate":
-        return await faults.drift(node, last.ppm if isinstance(last, Drifting) else 0)
-    return await faults.step_monotonic(node, _total_step_ns(after) - _total_step_ns(before))
-
-
-async def _reconcile_disk(faults: Faults, resource: Resource, after: Sequence[Effect]) -> Evidence:
-    what, node = resource
-    last = after[-1] if after else None
-    if isinstance(last, Stalled) and last.with_log:
-        return await cast("Outages", faults).stall_disk_and_log(node)
-    if what == "disk-access":
-        return await faults.stall_disk(node, bool(after))
-    if what == "disk-speed":
-        return await faults.slow_disk(node, last.iops if isinstance(last, Slowed) else 0)
-    return await faults.fill_disk(node, bool(after), last.reserve_ms if isinstance(last, Filled) else 0)
-
-
-def _total_step_ns(effects: Sequence[Effect]) -> int:
-    return sum(effect.offset_ns for effect in effects if isinstance(effect, Stepped))
-
-
-async def _reconcile_cut(faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
-    cut = next(effect.cut for effect in (*before, *after) if isinstance(effect, Severed))
-    if before and after:
-        return Evidence(verified=True, measured={"cut": "stays, another fault holds it"})
-    return await (faults.partition(cut) if after else faults.heal(cut))
-
-
-async def _reconcile_rule(relay: RaftMessages, rule: RaftRule, *, on: bool) -> Evidence:
-    """Add or remove a rule of the relay. A rule that no message has matched counts as a fault without effect."""
-    if on:
-        await relay.add_raft_rule(rule)
-        return Evidence(
-            verified=True, measured={"region": rule.region or "all", "links": list(map(">".join, rule.links))}
-        )
-    done = msgspec.to_builtins(await relay.remove_raft_rule(rule))
-    return Evidence(verified=True, measured=done or {NO_EFFECT: "no store sent such a message"})
-
-
-async def _reconcile_network(faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
-    wanted = _degradations(after)
-    evidence: list[Evidence] = []
-    if restored := sorted(set(_degradations(before)) - set(wanted)):
-        evidence.append(await faults.degrade(restored, Degradation()))
-    # Restoring a node also restores its links to nodes that are still degraded, so degrade all of those again.
-    for how in dict.fromkeys(wanted.values()):
-        nodes = sorted(node for node in wanted if wanted[node] == how)
-        evidence.append(await faults.degrade(nodes, how))
-    return merge_evidence([(str(i), item) for i, item in enumerate(evidence)])
-
-
-def _degradations(effects: Sequence[Effect]) -> dict[str, Degradation]:
-    """Return how each node's network is degraded. If several effects name a node, the latest one counts."""
-    return {node: effect.how for effect in effects if isinstance(effect, Degraded) for node in effect.nodes}
+def damage_in(effects: Sequence[Effect]) -> Damage | None:
+    """Return how these effects damage the files of their store; None if they do not."""
+    return next((effect.damage for effect in effects if isinstance(effect, Dead) and effect.damage), None)
 
 
 def merge_evidence(parts: Sequence[tuple[str, Evidence]]) -> Evidence:

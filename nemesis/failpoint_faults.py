@@ -16,10 +16,11 @@ from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.fault_table import FAILPOINT_PANIC
 from quorumquake.nemesis.effects import Armed
-from quorumquake.nemesis.fault import Injection, LastingFault, Parameter
+from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.process_faults import Kill
-from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import FaultParams, find_available_targets
+from quorumquake.nemesis.situation import Situation, Topology
+from quorumquake.nemesis.store_fault import StoreFault
+from quorumquake.nemesis.targets import FaultParams
 
 # Requests pass these all the time.
 BUSY: Final = (
@@ -61,10 +62,8 @@ BUSY_PANICS: Final = 2
 RARE_POINTS: Final = 6
 
 
-class _AtFailpoints(LastingFault):
-    in_all = False
+class _AtFailpoints(StoreFault):
     needs = (SET_FAILPOINTS,)
-    needs_roles = (TIKV,)
     parameters = (Parameter("points", NAMES),)
     allowed: ClassVar[tuple[str, ...]]
 
@@ -78,20 +77,11 @@ class _AtFailpoints(LastingFault):
         if not plan.get("points"):
             raise UsageError(f'it needs points, such as points = ["{BUSY[0]}"]')
         require_names("failpoint", plan["points"], self.allowed)
-        if others := [node for node in plan["nodes"] if node not in topology.stores]:
-            raise UsageError(f"only stores have failpoints, and {others[0]} is none")
         return {**plan, "points": list(plan["points"])}
-
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the target stores. Without keys there is no leader to aim at, so a random store takes its place."""
-        plan = super().draw(stream, topology)
-        return {**plan, "nodes": [stream.choice(topology.stores)]} if plan["on"] == "one" else plan
 
     def arm(self, plan: FaultParams, situation: Situation, points: list[Failpoint]) -> Injection:
         """Return the effect that sets ``points`` on the running target stores. Raise NotApplicable if no store runs."""
-        running = find_available_targets(plan, situation, situation.down)
-        if not (targets := [node for node in running if node in situation.topology.stores]):
-            raise NotApplicable("every store is down already")
+        targets = self.running_stores(plan, situation)
         return Injection(targets, [Armed(tuple(targets), tuple(points))])
 
 

@@ -15,8 +15,10 @@ import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.faults import Outages
+from quorumquake.cluster.api.inside_stores import Files
 from quorumquake.harness.history.run_folder import JournalEntry
-from quorumquake.nemesis.effects import DISKS, Dead, Effect, Resource, is_replaced, reconcile, timeout_s
+from quorumquake.nemesis.effects import DISKS, Dead, Effect, Resource, damage_in, is_replaced, timeout_s
+from quorumquake.nemesis.reconcile import reconcile
 
 ROUNDS: Final = 2  # in the first round, other faults may still prevent the verification
 # Servers need network and disk to start. Clocks can be set only in running processes. Stores leave only if PD serves.
@@ -29,6 +31,8 @@ _ORDER: Final = (
     *DISKS,
     "process",
     "failpoints",
+    "threads",
+    "settings",
     "wall",
     "rate",
     "monotonic",
@@ -115,6 +119,8 @@ async def _reset_all(
 async def _reset(faults: Faults, resource: Resource, effects: Sequence[Effect]) -> Evidence:
     """Bring one resource back to normal, whether or not ``effects`` are in force on it."""
     if resource[0] == "process":
+        if damage_in(effects):
+            await cast("Files", faults).discard_store(resource[1])
         if is_replaced(effects):
             await cast("Outages", faults).readmit(resource[1])
         with suppress(Exception):  # there may be no process to resume; the start decides about success

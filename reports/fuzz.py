@@ -9,7 +9,7 @@ from typing import Final
 from quorumquake.checkers.store.programs import CHECKER
 from quorumquake.harness.config.options import CERTIFICATES
 from quorumquake.harness.core.errors import ExitCode, worst_code
-from quorumquake.harness.core.steps import FAULTS, HISTORIES, ORDERS, SCANS, Step, StepOutcome
+from quorumquake.harness.core.steps import EDGES, FAULTS, HISTORIES, ORDERS, SCANS, Step, StepOutcome
 from quorumquake.harness.core.text import listed, printable
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.reports.findings import add_finding_lines
@@ -40,7 +40,7 @@ def step_table(finding: FuzzFinding) -> list[tuple[str, str, str, str]]:
         who = f"T{step.txn}" if step.txn else "servers" if step.call in (*ORDERS, *HISTORIES) else "reader"
         overtaken = [other for other, _, later in rows[number:] if later.began < outcome.ended]
         result = _result(step, outcome) + (f" (pending until step {overtaken[-1]})" if overtaken else "")
-        label = "end" if number == len(rows) else ""
+        label = "end" if number == len(rows) else "all" if step.call in EDGES else ""
         mark = "!" if number in finding.violation.steps else ""
         table.append((f"{mark}{number}", label or who, _call(number, step), result))
     return table

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding, crash_signature, quoted_line
@@ -96,7 +97,13 @@ class FuzzFinding(msgspec.Struct):
         explanation = self.violation.explanation
         signature = crash_signature(explanation) if self.anomaly == CRASH else self.signature
         program = f"{Path(self.folder).name}/program.json"
-        return Finding(self.anomaly, signature, explanation, program, tuple(cluster_options), self.recognised)
+        options = tuple(cluster_options)
+        return Finding(self.anomaly, signature, explanation, program, options, self.recognised, self.is_only_reported)
+
+    @property
+    def is_only_reported(self) -> bool:
+        """Whether it is a broken rule that neither counts for the verdict nor is accepted."""
+        return self.anomaly == LOST_LOCK and not self.exit_code and not self.known
 
 
 class FuzzResult(msgspec.Struct):
@@ -117,6 +124,7 @@ class FuzzResult(msgspec.Struct):
         client: the version of client-go.
         servers: the commits, the machine and the settings, for a bug report.
         accepted_crashes: those of ``crashes`` that have no program, and that ``--known`` accepts.
+        faults: the number of verified faults of each kind of ``--nemesis``.
     """
 
     cluster: str
@@ -146,6 +154,8 @@ class FuzzResult(msgspec.Struct):
     client: str = ""
     servers: dict[str, Any] = {}
     accepted_crashes: list[str] = []
+    broken_rules: str = "report"
+    faults: dict[str, int] = {}
 
     def __post_init__(self) -> None:
         if self.client_anomalies not in _OF_LIBRARY:
@@ -231,7 +241,8 @@ class FuzzResult(msgspec.Struct):
         self._accept(entries, only_new=only_new)
         for each in self.findings:
             code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
-            each.exit_code = ExitCode.VALID if each.known else code
+            is_reported = each.anomaly == LOST_LOCK and self.broken_rules != "fail"
+            each.exit_code = ExitCode.VALID if each.known or is_reported else code
         new = [each for each in self.findings if not each.known]
         anomalies = sum(each.exit_code == ExitCode.ANOMALY for each in new)
         has_new_crash = any(each.finding.name == CRASH and not each.is_accepted for each in self.listed())
@@ -246,6 +257,8 @@ class FuzzResult(msgspec.Struct):
             (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
             (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),
             (not self.steps, ExitCode.UNKNOWN, "Unknown: no step succeeded"),
+            (self.faults and not any(self.faults.values()), ExitCode.UNKNOWN, "Unknown: no fault was verified"),
+            (any(each.is_only_reported for each in new), ExitCode.VALID, "Valid, but TiKV broke a rule"),
             (True, ExitCode.VALID, "Valid: no anomaly found" + (" but the accepted ones" if self.findings else "")),
         )
         self.exit_code, self.headline = next((int(code), words) for holds, code, words in ends if holds)
@@ -259,6 +272,7 @@ class FuzzResult(msgspec.Struct):
             "cluster": f"{self.cluster}, TiKV {listed(self.versions)}",
             "programs": f"{self.judged:,} of {self.drawn:,} judged in {length(round(self.took_s) * 10**9)}; the median"
             f" took {self.median_s:.2f} s; seed {self.seed}",
+            "faults": ", ".join(f"{kind}: {times} verified" for kind, times in self.faults.items()),
             "not run": "; ".join(f"{times} times: {error}" for error, times in self.errors.items()),
             "left out": "; ".join(f"{listed(kinds)} ({reason})" for reason, kinds in reasons.items()),
             "crash": " ".join(self.loose_crashes()),

@@ -6,6 +6,7 @@ import shlex
 
 import msgspec
 
+from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import Recognition
@@ -64,7 +65,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         """Return it as an entry of the list of findings."""
         program = self.scenario if self.scenario.endswith(".json") else ""
         text = f"{self.summary} {self.harm}".rstrip()
-        only_reported = self.name == BROKEN_RULE and self.code == ExitCode.VALID
+        only_reported = self.name in (BROKEN_RULE, LOST_LOCK) and self.code == ExitCode.VALID
         finding = Finding(self.name, self.signature, text, program, (), self.recognised, only_reported)
         return ListedFinding(finding, self.code, f"in {count(len(self.rounds), 'round')}", self.repeat, self.folder)
 

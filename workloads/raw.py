@@ -10,14 +10,14 @@ from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError, Undetermined
 from quorumquake.cluster.api.raw import RAW_CALLS, RAW_KEYS, RawPair, is_raw
-from quorumquake.harness.core.interfaces import Checker
+from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import ATTEMPTS, OK, Op
 from quorumquake.harness.core.rng import Stream, by_weight
 from quorumquake.workloads.parts.base import KEYS, TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Refused, TxnClient
 from quorumquake.workloads.parts.values import decode, encode
 
-BATCH: Final = 4  # keys of a batch or a scan, at most
+BATCH: Final = WorkloadOption("batch", 4, "the most keys of a batch or a scan", minimum=2, added_later=True)
 NOT_SWAPPED: Final = "unexpected-value"
 _READS: Final = by_weight({"get": 4, "batch-get": 1, "scan": 1})
 # Deletes are rare, because a read of an absent key does not show which of them it saw.
@@ -36,13 +36,14 @@ class Raw(TxnWorkload):
     needs = (RAW_KEYS,)
     driver_needs = ("raw-get", "raw-put")
     driver_wishes = tuple(f"raw-{call}" for call in RAW_CALLS)
-    OPTIONS = (KEYS, read_share(50))
+    OPTIONS = (KEYS, read_share(50), BATCH)
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
         super().__init__(options, run_id)
         self._keys = sorted(range(options["keys"]), key=self._keyspace.bytes_of)
         # A delete of unknown outcome excuses a key that is absent, so the other half of the keys is never deleted.
         self._deleted = range(options["keys"] // 2, options["keys"])
+        self._batch: int = options.get(BATCH.name, BATCH.default)
         self._latest: dict[int, Any] = {}  # of each key, the last value that an operation reported
 
     async def setup(self, store: Store) -> None:
@@ -52,19 +53,23 @@ class Raw(TxnWorkload):
         """Draw a get of one key, a batch get of random keys, or a scan of neighbouring keys."""
         f = self._draw_call(draw, _READS)
         if f == "scan":
-            return f, [[key, None] for key in self._keys[draw.below(len(self._keys)) :][:BATCH]]
-        return f, [[key, None] for key in _some(draw, f, self._keys)]
+            return f, [[key, None] for key in self._keys[draw.below(len(self._keys)) :][: self._batch]]
+        return f, [[key, None] for key in self._some(draw, f, self._keys)]
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
         """Draw a put of unique values, a delete, or a compare-and-swap that expects the latest known value."""
         f = self._draw_call(draw, _WRITES)
         if f.endswith("delete"):
-            return f, [[key, None] for key in _some(draw, f, self._deleted)]
-        pairs = [(key, next(self.unique)) for key in _some(draw, f, self._keys)]
+            return f, [[key, None] for key in self._some(draw, f, self._deleted)]
+        pairs = [(key, next(self.unique)) for key in self._some(draw, f, self._keys)]
         return f, [[key, [self._latest.get(key), new] if f == "cas" else new] for key, new in pairs]
 
     def _draw_call(self, draw: Stream, calls: Sequence[str]) -> str:
         return draw.choice([f for f in calls if self._has(f)])
+
+    def _some(self, draw: Stream, f: str, keys: Sequence[int]) -> list[int]:
+        """Draw several of the keys for a batch operation ``f``, and one key for any other."""
+        return draw.sample(keys, min(draw.between(2, self._batch), len(keys)) if f.startswith("batch") else 1)
 
     def _has(self, call: str) -> bool:
         return f"raw-{call}" not in self.driver_lacks
@@ -111,11 +116,6 @@ class Raw(TxnWorkload):
 
     def _decoded(self, pairs: Sequence[RawPair]) -> list[list[Any]]:
         return [[self._keyspace.key_of(key), None if data is None else decode(data)[0]] for key, data in pairs]
-
-
-def _some(draw: Stream, f: str, keys: Sequence[int]) -> list[int]:
-    """Draw several of the keys for a batch operation ``f``, and one key for any other."""
-    return draw.sample(keys, min(draw.between(2, BATCH), len(keys)) if f.startswith("batch") else 1)
 
 
 def _failure(word: str, message: str, attempts: Sequence[int] | None) -> StoreError:

@@ -18,6 +18,7 @@ from quorumquake.harness.history.store_message import Write
 from quorumquake.harness.history.traced_request import TracedRequest
 
 _HIGHEST_TS: Final = 2**64 - 1
+_BIND_NO_COMMIT: Final = frozenset(("stale-read", "read-committed"))
 
 
 class _Answer(NamedTuple):
@@ -71,7 +72,7 @@ class ClientKnowledge:
                 continue
             if request.type in ("Prewrite", "Commit"):
                 self._note_write(request, answer.time, keys, commits=request.type == "Commit" or answer.commit_ts > 0)
-            elif "stale-read" not in request.modes and request.start_ts != _HIGHEST_TS:
+            elif _BIND_NO_COMMIT.isdisjoint(request.modes) and request.start_ts != _HIGHEST_TS:
                 read = _Answer(answer.time, request.start_ts, request)
                 if request.type == "Scan":
                     self._scans[request.region, request.version].each.append(read)

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.checkers.run.damage_exits import DamageExits
 from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import SECOND
@@ -42,7 +43,8 @@ class ServerExits:
 
         A crash is no failure if it follows a fault that TiKV does not promise to survive. A server that gives up while
         it starts has not crashed: TiKV does so when PD has no leader, and relies on being started again.
-        ``DiskExits`` says what the faults of disks change. A panic at a failpoint that this run has set is a fault.
+        ``DiskExits`` and ``DamageExits`` say what faults of disks and files change. A panic at a failpoint that this
+        run has set is a fault.
         """
         del context
         faults = faults_of(history)
@@ -50,21 +52,26 @@ class ServerExits:
         ordered = _at_our_failpoints(self._exits, faults)
         exits = [each for each in self._exits if each not in ordered or each.restarted is None]
         disks = DiskExits(faults, exits)
-        expected = [each for each in exits if each in ordered or disks.excuses(each)]
-        unreadable = [each for each in exits if disks.cannot_start(each)]
-        rest = [each for each in exits if each not in expected and each not in unreadable]
+        damage = DamageExits(faults)
+        expected = [each for each in exits if each in ordered or disks.excuses(each) or damage.excuses(each)]
+        doubted = [each for each in exits if each not in expected and damage.doubts(each)]
+        unreadable = [each for each in exits if disks.cannot_start(each) and not damage.excuses(each)]
+        rest = [each for each in exits if each not in (*expected, *doubted, *unreadable)]
         panics = [each for each in rest if each.cause == "crash" and not each.failed_starts and not disks.doubts(each)]
         excused = [each for each in panics if min(beyond, default=each.time) < each.time]
         crashes = [each for each in panics if each not in excused]
         others = [each for each in rest if each not in panics and not each.recovered]
         others += [each for each in expected if each.restarted is None]
-        failed_starts = sum(each.failed_starts for each in exits if each.recovered)
-        valid: Validity = False if crashes or unreadable else "unknown" if others else True
-        down = others or any(each.restarted is None for each in crashes)  # it could not crash again
+        failed_starts = sum(each.failed_starts for each in exits if each.recovered and each in rest)
+        valid: Validity = False if crashes or unreadable else "unknown" if others or doubted else True
+        down = others or doubted or any(each.restarted is None for each in crashes)  # it could not crash again
         notes = [_describe(each) for each in (*crashes, *unreadable)]
         notes += [_describe(each, "" if each in expected else _unexpected(each)) for each in others]
         notes += [_describe(each, ", after a fault that TiKV does not promise to survive") for each in excused]
-        notes += [_describe(each) for each in expected if each not in others]
+        notes += [f"{each.describe()}, without naming the damage of its files" for each in doubted]
+        notes += [_describe(each) for each in expected if each not in others and not damage.excuses(each)]
+        notes += [f"{each.describe()} because of its damaged files" for each in exits if damage.excuses(each)]
+        notes += filter(None, [damage.note()])
         if failed_starts:
             notes.append(f"failed starts, after which the servers started: {failed_starts}")
         if ordered:

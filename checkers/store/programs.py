@@ -35,6 +35,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from quorumquake.checkers.store.lost_locks import LOST_LOCK, find_lost_lock
 from quorumquake.harness.core.steps import (
     ABSENT,
     INITIAL,
@@ -76,7 +77,7 @@ class Violation(msgspec.Struct, frozen=True):
 
         A shrunk program keeps a lost answer only if the retry causes the violation.
         """
-        if not self.steps:
+        if not self.steps or self.rule == LOST_LOCK:
             return self.rule
         outcome = trace.outcomes[self.steps[0] - 1]
         return "wrong-retry" if outcome.repeated and outcome.status == "ok" and not self.by_library else self.rule
@@ -138,8 +139,13 @@ def judge(trace: Trace) -> Violation | None:
     txns, reads = _replay(trace)
     if found := next(itertools.chain(_wrong_scans(trace), _stale_snapshots(trace)), None):
         return found
-    found = _least_violations(trace, txns, reads)
-    return _cause(trace, txns, reads, found) if found else None
+    if found := _least_violations(trace, txns, reads):
+        return _cause(trace, txns, reads, found)
+    if trace.is_calm and (lost := find_lost_lock(trace)):
+        why = f"Step {lost.commit} committed a write of {lost.key}, although step {lost.lock} had locked that key."
+        calm = "No request had removed the lock, and no leader or region had changed."
+        return Violation(LOST_LOCK, (lost.commit, lost.lock), f"{why} {calm}")
+    return None
 
 
 def _cause(

@@ -9,6 +9,7 @@ from typing import Any, Final, Literal, Protocol, TypeVar
 import msgspec
 
 from quorumquake.cluster.api.faults import Clocks, Disks, Faults, Leaders, Membership, Network, Processes, Regions
+from quorumquake.cluster.api.inside_stores import CHANGE_SETTINGS, DAMAGE_FILES, SLOW_THREADS
 from quorumquake.cluster.api.raft import RegionMembers
 from quorumquake.cluster.api.store import Store
 from quorumquake.harness.core.errors import UsageError
@@ -84,9 +85,12 @@ RELAY_RAFT: Final = "relay_raft"  # see ``cluster.api.raft.RaftMessages``
 KEEP_OUTAGES: Final = "keep_outages"  # see ``cluster.api.faults.Outages``
 REPLACE_NODES: Final = "replace_nodes"
 WHY_UNLISTED: Final = {
+    **dict.fromkeys(
+        (RELAY_RAFT, SLOW_THREADS, CHANGE_SETTINGS, DAMAGE_FILES),
+        "it needs --cluster docker, which creates the stores for this run",
+    ),
     KEEP_OUTAGES: "it needs a cluster that the run creates: use --cluster sim or --cluster docker",
     REPLACE_NODES: "it needs --cluster docker",
-    RELAY_RAFT: "it needs --cluster docker, which creates the stores for this run",
     SET_FAILPOINTS: "it needs --cluster docker, and a TiKV that was built with failpoints",
     HURRY_COMMITS: "it needs a real TiKV with --client client-go, and no --target",
     DISTURB_REQUESTS: "it needs a real TiKV with --client client-go, and no --target",
@@ -100,6 +104,7 @@ READ_REPLICAS: Final = "read_replicas"  # reads from followers, and stale reads
 CHOOSE_LEADERS: Final = "choose_leaders"
 PLACE_REPLICAS: Final = "place_replicas"  # by placement rules
 TIMESTAMPS: Final = "timestamps"  # that order all transactions, and snapshots at them
+READ_WEAKLY: Final = "read_weakly"  # such a read can end a store (tikv#20000), so the cluster must be that of one run
 ABILITIES: Final = (COLLECT_GARBAGE, READ_REPLICAS, CHOOSE_LEADERS, PLACE_REPLICAS, TIMESTAMPS)
 
 
@@ -268,6 +273,10 @@ class CombinedFaults:
     hand_over = _delegated("hand_over")
     delay_links = _delegated("delay_links")
     set_failpoints = _delegated("set_failpoints")
+    slow_threads = _delegated("slow_threads")
+    change_settings = _delegated("change_settings")
+    damage_files = _delegated("damage_files")
+    discard_store = _delegated("discard_store")
     add_raft_rule = _delegated("add_raft_rule")
     raft_tally = _delegated("raft_tally")
     remove_raft_rule = _delegated("remove_raft_rule")

@@ -36,6 +36,10 @@ class ServerDisks:
         self._disks = disks
         self._overflows: dict[str, ServerExit] = {}  # by node, with times since 1970
 
+    def of(self, node: str) -> NodeDisk:
+        """Return the disk of a node."""
+        return self._disks()[node]
+
     async def sync(self) -> None:
         """Write everything to the disks, so that a power loss takes only what the servers write from now on."""
         await asyncio.gather(*(disk.call(disk.files.sync) for disk in self._disks().values()))

@@ -64,6 +64,12 @@ class StoreFailpoints:
                     "and name its image with --kv-image"
                 )
 
+    async def exist(self) -> bool:
+        """Return whether the first store shows that it was built with failpoints."""
+        with contextlib.suppress(EnvironmentFailure):
+            return await self._list(self._servers.of("tikv")[0].name) is not None
+        return False
+
     async def set_failpoints(self, nodes: Sequence[str], points: Sequence[Failpoint], *, on: bool) -> Evidence:
         """Set the points on all stores that answer, or remove them from all and report which ones fired.
 

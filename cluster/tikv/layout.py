@@ -18,6 +18,7 @@ from quorumquake.cluster.tikv.disk_size import with_reserve
 from quorumquake.cluster.tikv.leases import settings_for_tick
 from quorumquake.cluster.tikv.settings import laid_over, value_at
 from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.small_limits import SINGLE_CHANGES
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.input_limits import TOML_SIZE, read_limited
@@ -194,6 +195,8 @@ def _pd_layer(options: DockerOptions) -> dict[str, Any]:
         layer["keyspace"] = {"pre-alloc": [options.keyspace]}
     if options.replicas:
         layer["replication"] = {"max-replicas": options.replicas}
+    if SINGLE_CHANGES in (options.small_limits or ""):
+        layer["schedule"] = {"enable-joint-consensus": False}
     return layer
 
 

@@ -20,6 +20,7 @@ from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, lai
 from quorumquake.cluster.tikv.timers import timers_of
 from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, draw_settings, refuses_titan, too_new_for
 from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.small_limits import SINGLE_CHANGES
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError
 from quorumquake.harness.core.stall_bound import Timers
@@ -202,6 +203,8 @@ class StoreSetup:
         for role, name in (("tikv", file), ("pd", self._options.pd_config)):
             reasons = self._fitted[role].by_reason().items()
             notes += [f"changed in {name}, because {why}: {', '.join(each)}" for why, each in reasons]
+        if self._options.pd_config and SINGLE_CHANGES in (self._options.small_limits or ""):
+            notes.append(f"--small-limits overrides {self._options.pd_config} with enable-joint-consensus = false")
         if self._needs.lost_store:
             notes += self._notes_on_lost_store()
         if isinstance(self._given_for_pd, UsageError):

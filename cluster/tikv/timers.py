@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from quorumquake.cluster.tikv.leases import milliseconds
 from quorumquake.cluster.tikv.settings import Table, value_at
 from quorumquake.harness.core.stall_bound import Timers
+
+_QUOTAS: Final = ("cpu-time", "write-bandwidth", "read-bandwidth")  # 0 turns each off
 
 
 def timers_of(tikv: Table, pd: Table) -> Timers:
@@ -12,11 +16,13 @@ def timers_of(tikv: Table, pd: Table) -> Timers:
     ticks = _number(tikv, "raftstore.raft-election-timeout-ticks", 10)
     most_ticks = _number(tikv, "raftstore.raft-max-election-timeout-ticks", 2 * ticks)
     has_resolved_ts = value_at(tikv, "resolved-ts.enable", default=True)
+    has_quota = any(str(value_at(tikv, f"quota.foreground-{name}", 0)).strip("0.KMGiB ") for name in _QUOTAS)
     return Timers(
         election_ms=most_ticks * _duration_ms(tikv, "raftstore.raft-base-tick-interval", "1s"),
         heartbeat_ms=_duration_ms(tikv, "raftstore.pd-store-heartbeat-tick-interval", "10s"),
         resolved_ms=_duration_ms(tikv, "resolved-ts.advance-ts-interval", "20s") if has_resolved_ts else 0,
         pd_election_ms=1000 * _number(pd, "lease", 5) + 2 * _duration_ms(pd, "election-interval", "3s"),
+        throttle_ms=_duration_ms(tikv, "quota.max-delay-duration", "500ms") if has_quota else 0,
     )
 
 

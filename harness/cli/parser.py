@@ -186,6 +186,11 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
             RUN["concurrency"], type=whole_number(1, 64), help="Number of concurrent programs. [default: 6]"
         ),
         "client-anomalies": replace(RUN["client-anomalies"], help="Verdict if client-go gave a wrong answer."),
+        "nemesis": replace(
+            RUN["nemesis"],
+            help="Faults beside the programs: partition, kill, pause, slow-threads, settings. [default: none]",
+        ),
+        "broken-rules": replace(RUN["broken-rules"], help="Whether a lost lock is only reported, or fails the search."),
     },
     {name: RUN[name] for name in ("seed", "known", "only-new", "out")},
     ACCESS,

@@ -130,6 +130,7 @@ class FuzzOptions(Output):
     vouched: tuple[str, ...] = load_option(
         "none", NAMES, "Kinds of steps that a nightly TiKV has, although its version does not say so.", name="with"
     )
+    extremes: bool = load_option(False, FLAG, "Give half of the programs extreme arguments, such as long or many keys.")
     resume: str = option("", text("DIR"), "Continue the search that has this folder.")
 
 
@@ -170,7 +171,8 @@ FUZZ: Final = options_of(FuzzOptions)
 # What a continued search for programs keeps. The paths of certificates stay out of its folder.
 FIXED_IN_FUZZ: Final = {
     **{name: RUN[name] for name in ("cluster", "keyspace", "concurrency", "client-anomalies", "known", "only-new")},
-    **{name: FUZZ[name] for name in ("with", "without")},
+    **{name: RUN[name] for name in ("nemesis", "broken-rules")},
+    **{name: FUZZ[name] for name in ("with", "without", "extremes")},
     **SERVERS,
 }
 TEST_DRIVER: Final = options_of(DriverTestOptions)

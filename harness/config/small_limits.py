@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from quorumquake.harness.config.option_types import NAMES, OptionType
 
+SINGLE_CHANGES: Final = "single-changes"  # the only limit of PD
 LIMIT_NAMES: Final = (
     "memory-locks",
     "lock-waits",
@@ -16,6 +17,9 @@ LIMIT_NAMES: Final = (
     "compactions",
     "buckets",
     "load-splits",
+    "raft-cache",
+    "manifests",
+    SINGLE_CHANGES,
 )
 _ALL: Final = "all"
 

@@ -18,6 +18,7 @@ class Timers(msgspec.Struct, frozen=True):
         resolved_ms: between two advances of the resolved timestamps; 0 if the stores have none.
         pd_election_ms: the lease of PD's leader, plus the longest election of its etcd.
         lock_ms: the lifetime of a lock whose client has died.
+        throttle_ms: the longest delay that a quota gives a request; 0 if the stores have none.
     """
 
     election_ms: int = 20_000
@@ -25,6 +26,7 @@ class Timers(msgspec.Struct, frozen=True):
     resolved_ms: int = 20_000
     pd_election_ms: int = 11_000
     lock_ms: int = 20_000
+    throttle_ms: int = 0
 
     @property
     def _longest_beat_ms(self) -> int:
@@ -33,12 +35,14 @@ class Timers(msgspec.Struct, frozen=True):
     @property
     def bound_ms(self) -> int:
         """The bound. It has two elections, because a leader that is cut off needs as long to step down."""
-        return MARGIN * (2 * self.election_ms + self._longest_beat_ms + self.pd_election_ms) + self.lock_ms
+        recovery_ms = 2 * self.election_ms + self._longest_beat_ms + self.pd_election_ms
+        return MARGIN * (recovery_ms + self.throttle_ms) + self.lock_ms
 
     def describe(self) -> str:
         """Return the bound with its derivation, as half a sentence."""
+        quota = f" + {self.throttle_ms / 1000:g} s for a quota" if self.throttle_ms else ""
         return (
             f"{self.bound_ms / 1000:g} s = {MARGIN} x (2 elections of {self.election_ms / 1000:g} s + a heartbeat of "
-            f"{self._longest_beat_ms / 1000:g} s + {self.pd_election_ms / 1000:g} s for PD's election) + "
+            f"{self._longest_beat_ms / 1000:g} s + {self.pd_election_ms / 1000:g} s for PD's election{quota}) + "
             f"{self.lock_ms / 1000:g} s for a lock"
         )

@@ -22,6 +22,8 @@ AIMED_FAULTS: Final = ("abandon", "lose", "hold")
 FAULTS: Final = (*AIMED_FAULTS, "release", "short-lifetime", "repeat")
 ORDERS: Final = ("split", "merge", "change-leader")
 HISTORIES: Final = ("old-versions", "old-locks", "old-rollbacks")  # they come first, and keep the initial values
+EDGES: Final = ("long-keys", "nested-keys", "long-values", "many-keys", "no-wait")  # they apply to all calls
+SET_UPS: Final = (*HISTORIES, *EDGES)
 
 UNDONE: Final = "undone"  # the mode of a write or a fair lock whose statement is rolled back
 SOURCES: Final = ("", "follower", "earlier", "stale", "highest", "read-committed", "read-committed-follower")
@@ -31,7 +33,7 @@ REPEATABLE: Final = ("lock", "prewrite", "decision")  # in the order in which a 
 
 MODES_OF_CALL: Final = {
     **dict.fromkeys(READS, SOURCES),
-    **dict.fromkeys((*ENDS, *FAULTS, *ORDERS, *HISTORIES), ("",)),
+    **dict.fromkeys((*ENDS, *FAULTS, *ORDERS, *SET_UPS), ("",)),
     **dict.fromkeys(WRITES, ("", UNDONE)),
     **dict.fromkeys(LOCKS, ("", "values")),
     **dict.fromkeys(AIMED_FAULTS, REQUESTS),
@@ -76,12 +78,12 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
             has_keys = len(self.keys) <= 1
         else:
             has_keys = bool(self.keys) == (self.call in (*READS, *LOCKS))
-        in_txn = self.call not in (*ORDERS, *HISTORIES) and (self.call not in READS or self.mode in ("", "follower"))
+        in_txn = self.call not in (*ORDERS, *SET_UPS) and (self.call not in READS or self.mode in ("", "follower"))
         return (
             has_keys
             and self.keys == "".join(key for key in KEYS if key in self.keys)
             and self.mode in MODES_OF_CALL.get(self.call, ())
-            and (0 < self.txn <= MOST_TXNS and in_txn if self.txn else self.call in (*READS, *ORDERS, *HISTORIES))
+            and (0 < self.txn <= MOST_TXNS and in_txn if self.txn else self.call in (*READS, *ORDERS, *SET_UPS))
         )
 
 
@@ -108,8 +110,8 @@ class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         kept: list[Step] = []
         ended: set[int] = set()
         for step in steps:
-            if step.call in HISTORIES:
-                is_allowed = all(earlier.call in HISTORIES for earlier in kept)
+            if step.call in SET_UPS:
+                is_allowed = all(earlier.call in SET_UPS for earlier in kept)
             elif step.call == "repeat":
                 is_allowed = step.txn in ended
             elif step.txn in self.pessimistic:
@@ -132,6 +134,13 @@ class MetLock(msgspec.Struct, frozen=True):
     key: str
     primary: str
     pessimistic: bool
+
+
+class HeldLock(msgspec.Struct, frozen=True):
+    """An exclusive pessimistic lock that a store has granted, and that no request can have removed."""
+
+    txn: int
+    key: str
 
 
 class Exchange(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -181,6 +190,7 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
         stuck: whether the call stayed open with nothing to wait for. The program ended there.
         exchanges: the program's requests about locks. Only a call that is ``stuck``, ``committed`` or ``repeated`` has
             them; they show the cause of its answer.
+        held: the locks that had to exist when this commit had succeeded.
     """
 
     status: Literal["ok", "fail", "info"]
@@ -196,13 +206,19 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
     committed: bool = False
     stuck: bool = False
     exchanges: tuple[Exchange, ...] = ()
+    held: tuple[HeldLock, ...] = ()
 
 
-class Trace(msgspec.Struct, frozen=True):
-    """A program that has run, with an outcome for each step and one for ``CLOSING``."""
+class Trace(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A program that has run, with an outcome for each step and one for ``CLOSING``.
+
+    Attributes:
+        is_calm: whether it is proved that there was no fault, and that no leader or region restarted or changed.
+    """
 
     program: Program
     outcomes: tuple[StepOutcome, ...]
+    is_calm: bool = False
 
     def rows(self) -> list[tuple[int, Step, StepOutcome]]:
         """Return ``(number, step, outcome)`` for each step, counted from 1, and for the final read of all keys."""

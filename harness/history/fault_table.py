@@ -39,7 +39,7 @@ class KindRow(NamedTuple):
     variants: Mapping[str, str] = {}
     is_grave: bool = False
     hits_whole_store: bool = False
-    disk: Literal["", "loses-power", "hangs", "fills"] = ""
+    disk: Literal["", "loses-power", "hangs", "fills", "damages"] = ""
     beyond_assumptions: bool = False
 
 
@@ -169,7 +169,7 @@ TABLE: Final = (
     NemesisRow("failpoints", "stores sleep or panic at failpoints of their build", [
         KindRow("failpoint-delay", "failpoint_faults", "{nodes} slept at failpoints {when}"),
         KindRow(FAILPOINT_PANIC, "failpoint_faults", "{nodes} panicked at a failpoint {span}"),
-    ], is_explored=False),  # they need a special build
+    ], is_explored=False, weight=4),  # a search adds them if its build has them
     NemesisRow(RAFT, "single Raft messages are lost or late, and trigger faults", [
         KindRow("raft-messages", "raft_faults", "Single Raft messages were lost or late {span}"),
         KindRow("raft-hold", "raft_strikes",
@@ -200,6 +200,22 @@ TABLE: Final = (
                 is_grave=True),
         KindRow("outage-replace-pd", "outage_faults", "{nodes} {was} dead and removed from PD {when}", is_grave=True),
     ], is_explored=False),  # it has rounds of its own
+    NemesisRow("slow-threads", "single threads of stores stand still in turn", [
+        KindRow("slow-threads", "thread_faults", "{nodes} had slow threads {when}"),
+    ], weight=4),
+    NemesisRow("settings", "settings of running stores change, and change back", [
+        KindRow("setting-change", "setting_faults", "{nodes} had changed settings {when}"),
+    ], weight=3),
+    NemesisRow("damage", "a store has damaged tables or a torn write, and is replaced", [
+        KindRow("table-damage", "damage_faults", "{nodes} had damaged tables {when}", is_grave=True, disk="damages"),
+        KindRow("torn-write", "damage_faults", "{nodes} had a torn write {when}", is_grave=True, disk="damages"),
+    ], outage_s=30, weight=2),
+    NemesisRow("damage-beyond", "the same for synced logs and manifests: more than TiKV promises to survive", [
+        KindRow("log-damage", "damage_faults", "{nodes} had a damaged log {when}",
+                is_grave=True, disk="damages", beyond_assumptions=True),
+        KindRow("manifest-damage", "damage_faults", "{nodes} had a damaged manifest {when}",
+                is_grave=True, disk="damages", beyond_assumptions=True),
+    ], outage_s=30),
 )  # fmt: skip
 
 _NEMESES: Final = {row.name: row for row in TABLE}

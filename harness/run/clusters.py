@@ -10,7 +10,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorumquake.cluster.api import READ_REPLICAS, Capability, Cluster, Node
+from quorumquake.cluster.api import READ_REPLICAS, READ_WEAKLY, Capability, Cluster, Node
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import Session, facilities_of
@@ -53,7 +53,10 @@ from quorumquake.nemesis.registry import (
 from quorumquake.workloads.parts.registry import WORKLOADS, Traits, judges_only_timestamps, traits_of
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
-_NO_RAW_KEYS: Final = Capability(available=False, reason="it needs a real TiKV, such as --cluster docker")
+_UNLISTED: Final = {
+    RAW_KEYS: Capability(available=False, reason="it needs a real TiKV, such as --cluster docker"),
+    READ_WEAKLY: Capability(False, "it needs a real TiKV that the run creates: use --cluster docker with client-go"),
+}
 _ON_ASSUMPTION: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("on assumption", default=None)
 
 
@@ -254,9 +257,7 @@ def why_unsupported(workload: Workload | type[Workload], cluster: Cluster) -> st
 
 def missing_capability(workload: Workload | type[Workload], capabilities: Mapping[str, Capability]) -> str:
     """Return the reason for the first capability that a workload needs and does not get; empty if it gets all."""
-    found = [
-        capabilities.get(need, _NO_RAW_KEYS if need == RAW_KEYS else _NO_SERVICE) for need in traits_of(workload).needs
-    ]
+    found = [capabilities.get(need, _UNLISTED.get(need, _NO_SERVICE)) for need in traits_of(workload).needs]
     lacking = [capability for capability in found if not capability.available]
     return lacking[0].reason if lacking else ""
 

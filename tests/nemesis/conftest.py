@@ -100,6 +100,19 @@ class DockerLikeFaults(SimFaults):
         self.failpoints = self.failpoints | sentences if on else self.failpoints - sentences
         return Evidence(verified=True)
 
+    async def slow_threads(self, node, pools, stall_ms):
+        return self._disk(f"{node} has slow threads", bool(pools))
+
+    async def change_settings(self, node, settings):
+        return self._disk(f"{node} has changed settings", bool(settings))
+
+    async def damage_files(self, node, damage):
+        await self.kill(node)
+        return self._disk(f"{node} is damaged", on=True)
+
+    async def discard_store(self, node):
+        return self._disk(f"{node} is damaged", on=False)
+
     async def add_raft_rule(self, rule):
         self.rules.add(rule)
 

@@ -33,7 +33,7 @@ def test_the_row_agrees_with_the_class(kind):
     fault, row = FAULTS[kind], kind_row(kind)
     assert fault.wording
     assert fault.beyond_assumptions == row.beyond_assumptions
-    assert bool(row.disk) == (not {"disks", *FAULT_ABILITIES["disks"]}.isdisjoint(fault.needs))
+    assert bool(row.disk) == (not {"disks", "damage_files", *FAULT_ABILITIES["disks"]}.isdisjoint(fault.needs))
 
 
 def test_a_nemesis_with_other_faults_too_gets_no_disks():

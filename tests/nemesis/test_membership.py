@@ -10,8 +10,9 @@ import pytest
 from quorumquake.cluster.api import Evidence
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import Journal, open_entries
-from quorumquake.nemesis.effects import Dead, Effect, Paused, reconcile
+from quorumquake.nemesis.effects import Dead, Effect, Paused
 from quorumquake.nemesis.membership_faults import NODE_S, STABLE_S, RollingRestart
+from quorumquake.nemesis.reconcile import reconcile
 from quorumquake.nemesis.situation import Topology
 
 NODES = ["kv2", "pd1", "kv1"]

@@ -17,7 +17,8 @@ from quorumquake.harness.history.faults import NO_EFFECT
 from quorumquake.harness.history.run_folder import Journal, open_entries
 from quorumquake.harness.system.go_program import CLIENT
 from quorumquake.nemesis import churn, raft_triggers
-from quorumquake.nemesis.effects import label, reconcile
+from quorumquake.nemesis.effects import label
+from quorumquake.nemesis.reconcile import reconcile
 from quorumquake.nemesis.registry import FAULTS, NEMESES
 from quorumquake.nemesis.schedule import Schedule, draw_schedule, thinned
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology

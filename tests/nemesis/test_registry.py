@@ -17,8 +17,7 @@ from quorumquake.cluster.api import (
     RELAY_RAFT,
     REPLACE_NODES,
     Capability,
-    Failpoints,
-    Faults,
+    CombinedFaults,
 )
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.external import ExternalCluster
@@ -123,9 +122,14 @@ def test_a_nemesis_requested_by_name_must_be_available():
 
 def test_every_kind_belongs_to_one_nemesis_and_needs_existing_methods():
     assert sorted(kind for nemesis in NEMESES.values() for kind in nemesis.kinds) == sorted(FAULTS)
-    assert all(hasattr(Faults, method) or hasattr(Failpoints, method) for method in METHODS)
+    assert all(hasattr(CombinedFaults, method) for method in METHODS)
 
 
-def test_only_steps_of_monotonic_clocks_exceed_the_assumptions():
-    assert [kind for kind in FAULTS if beyond_assumptions(kind)] == ["clock-step", "stale-lease"]
+def test_only_steps_of_monotonic_clocks_and_lost_synced_writes_exceed_the_assumptions():
+    assert [kind for kind in FAULTS if beyond_assumptions(kind)] == [
+        "clock-step",
+        "stale-lease",
+        "log-damage",
+        "manifest-damage",
+    ]
     assert not beyond_assumptions("heal-all")

@@ -10,6 +10,7 @@ from typing import Any, Final
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.harness.campaigns.batch import announce_notes, write_for_ci
 from quorumquake.harness.campaigns.fuzz.calls import SINCE
+from quorumquake.harness.campaigns.fuzz.faults import require_fitting
 from quorumquake.harness.campaigns.fuzz.program_file import program_notes, read_program
 from quorumquake.harness.campaigns.fuzz.session import FuzzSession
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
@@ -92,11 +93,16 @@ def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
     given = _DEFAULTS | {name: value for name, value in typed.items() if name in RUN or name in SERVERS}
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
-    return RunSpec(workload="fuzz", **run_fields(given, {}) | {"nemesis": (), "client": CLIENT_GO}), options
+    nemeses = tuple(typed.get("nemesis", ()))
+    spec = RunSpec(workload="fuzz", **run_fields(given, {}) | {"nemesis": nemeses, "client": CLIENT_GO})
+    require_fitting(spec)
+    return spec, options
 
 
 def _new_tally(spec: RunSpec, options: FuzzOptions, typed: Mapping[str, Any]) -> FuzzTally:
-    result = FuzzResult(spec.cluster, spec.seed, "", spec.client_anomalies, [])
+    result = FuzzResult(
+        spec.cluster, spec.seed, "", spec.client_anomalies, [], broken_rules=spec.broken_rules or "report"
+    )
     result.left_out = dict.fromkeys(options.without, "--without")
     given = {name: value for name, value in typed.items() if name in FIXED_IN_FUZZ}
     return FuzzTally(spec.seed, None, {"cluster": _DEFAULTS["cluster"], **given}, result=result)
@@ -105,5 +111,5 @@ def _new_tally(spec: RunSpec, options: FuzzOptions, typed: Mapping[str, Any]) ->
 def _cluster_options(typed: Mapping[str, Any]) -> list[str]:
     """Return the words of a command line that choose the same cluster again."""
     given = {**_DEFAULTS, **typed}
-    table = {"cluster": RUN["cluster"], **ACCESS, **SERVERS, "with": FUZZ["with"]}
+    table = {"cluster": RUN["cluster"], **ACCESS, **SERVERS, "nemesis": RUN["nemesis"], "with": FUZZ["with"]}
     return [word for name, each in table.items() if given.get(name) for word in each.words(given[name])]

@@ -10,7 +10,9 @@ import hypothesis
 from hypothesis import strategies as st
 
 from quorumquake.harness.campaigns.fuzz.weights import WEIGHTS
+from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.steps import (
+    EDGES,
     HISTORIES,
     KEYS,
     LOCKS,
@@ -61,6 +63,12 @@ def draw_programs(seed: int, number: int, left_out: Collection[str]) -> list[Pro
 
     collect()
     return drawn
+
+
+def with_edges(program: Program, stream: Stream, left_out: Collection[str]) -> Program:
+    """Draw extreme arguments for a program. Its calls stay as they are."""
+    edges = [Step(0, each) for each in EDGES if stream.chance(WEIGHTS.edge_percent, 100) and each not in left_out]
+    return Program((*edges, *program.steps), program.pessimistic)
 
 
 @functools.cache

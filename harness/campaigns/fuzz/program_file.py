@@ -9,7 +9,7 @@ import msgspec
 
 from quorumquake.harness.config.toml_file import read_text
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
-from quorumquake.harness.core.steps import ENDS, HISTORIES, KEYS, MODES_OF_CALL, MOST_TXNS, Program, Step
+from quorumquake.harness.core.steps import ENDS, KEYS, MODES_OF_CALL, MOST_TXNS, SET_UPS, Program, Step
 from quorumquake.harness.core.text import count, either
 
 _MOST_STEPS: Final = 200  # more than are ever drawn
@@ -78,8 +78,8 @@ def _why_malformed(step: Step) -> str:
 def _why_misplaced(program: Program) -> str:
     """Return why the last step of a program cannot follow the others."""
     *earlier, step = program.steps
-    if step.call in HISTORIES:
-        return "the history of a key must come before all other steps"
+    if step.call in SET_UPS:
+        return "extreme arguments and the histories of keys must come before all other steps"
     if step.call == "repeat":
         return f"transaction {step.txn} must end first"
     if any(each.txn == step.txn and each.call in ENDS for each in earlier):

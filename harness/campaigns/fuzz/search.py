@@ -10,12 +10,13 @@ from functools import partial
 from typing import Final
 
 from quorumquake.checkers.store.programs import STUCK, Violation, judge
-from quorumquake.harness.campaigns.fuzz.draw import draw_programs
+from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.campaigns.fuzz.tally import Form, FuzzTally
 from quorumquake.harness.campaigns.loop import Counted, Limits, Source, carry_out
 from quorumquake.harness.campaigns.workers import ThisThread, Worker
 from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.steps import ORDERS, Program, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.reports.fuzz_result import FuzzFinding
@@ -41,6 +42,7 @@ class FuzzSearch(Source[list[Trace | None]]):
         recognise: returns the known bug that a failed program matches or resembles.
         write: saves the tally.
         began: when the search would have begun if it had never paused.
+        run_with_faults: takes the place of ``run`` for programs that are not being shrunk.
     """
 
     run: Callable[[Sequence[Program]], list[Trace | None]]
@@ -51,6 +53,7 @@ class FuzzSearch(Source[list[Trace | None]]):
     recognise: Callable[[Trace, Violation], Recognition | None] = lambda _trace, _violation: None
     write: Callable[[], None] = lambda: None
     began: float = field(default_factory=time.monotonic)
+    run_with_faults: Callable[[Sequence[Program]], list[Trace | None]] | None = None
 
     def explore(self, limit_s: float) -> None:
         """Draw and judge programs until the time has passed. What has failed by then is still shrunk."""
@@ -68,7 +71,11 @@ class FuzzSearch(Source[list[Trace | None]]):
         per_second = tally.result.drawn / max(now - self.began, 1) if tally.result.drawn else 1
         size = min(_BATCH, max(_LEAST_BATCH, round((self._end - now) * per_second)))
         tally.drawn += 1
-        return partial(self.run, draw_programs(tally.seed << 32 | tally.drawn - 1, size, tally.result.left_out))
+        programs = draw_programs(tally.seed << 32 | tally.drawn - 1, size, tally.result.left_out)
+        if tally.given.get("extremes"):
+            stream = Streams(tally.seed)("edges", tally.drawn)
+            programs = [with_edges(each, stream, tally.result.left_out) for each in programs]
+        return partial(self.run_with_faults or self.run, programs)
 
     def record(self, place: int, outcome: list[Trace | None], worker: Worker) -> Counted:
         """Judge a batch, and shrink what has failed."""
@@ -86,7 +93,11 @@ class FuzzSearch(Source[list[Trace | None]]):
 
     def repeat(self, program: Program) -> None:
         """Run a program several times, and make a finding of each rule that it breaks."""
-        failures = [(each, judge(each)) for each in self._count(self.run([program] * REPETITIONS))]
+        traces = self._count((self.run_with_faults or self.run)([program] * REPETITIONS))
+        if self.run_with_faults and any(outcome.stuck for trace in traces for outcome in trace.outcomes):
+            traces = [each for each in traces if not any(outcome.stuck for outcome in each.outcomes)]
+            traces += self._count(self.run([program] * REPETITIONS))  # a fault excuses a call that waits
+        failures = [(each, judge(each)) for each in traces]
         seen = set()
         for trace, violation in failures:
             if violation is None:

@@ -13,6 +13,7 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -27,8 +28,11 @@ from quorumquake.cluster.tikv.clients.client_go.build import build_program, clie
 from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters, go_source
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.cluster.tikv.probes import ProbedCluster
 from quorumquake.harness.campaigns.fuzz.calls import left_out
+from quorumquake.harness.campaigns.fuzz.calm import confirm_lost_locks
 from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials, crash_finding, shrink_crash
+from quorumquake.harness.campaigns.fuzz.faults import ProgramFaults
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.campaigns.fuzz.tally import TRACES, FuzzTally, write_result
 from quorumquake.harness.campaigns.fuzz.watched import WatchedCluster, describe_exit
@@ -76,6 +80,9 @@ class FuzzSession:
         self._earlier = copy.copy(tally.result)  # what the earlier sessions of a continued search have counted
         self._result.failure = ""
         self._search = FuzzSearch(self._run, self._must_stop, say, self._keep, tally, self._recognise, self._save)
+        if spec.nemesis:
+            faults = ProgramFaults(spec, self.cluster, self._interpreters.borders, self._result)
+            self._search.run_with_faults = partial(self._run, faults=faults)
 
     def carry_out(self, folder: Path, program: Program | None) -> FuzzResult:
         """Repeat ``program``, or search if it is None. Return the result, and write it into ``folder``."""
@@ -171,9 +178,21 @@ class FuzzSession:
     def _must_stop(self) -> bool:
         return self._stop.requested or bool(self._watched.crashes or self._result.failure)
 
-    def _run(self, programs: Sequence[Program]) -> list[Trace | None]:
+    def _run(self, programs: Sequence[Program], faults: ProgramFaults | None = None) -> list[Trace | None]:
         """Run programs from the search's thread, append their traces to ``programs.jsonl``, and return the traces."""
-        traces = asyncio.run_coroutine_threadsafe(self._watched.run(programs, self._must_stop), self._loop).result()
+        return asyncio.run_coroutine_threadsafe(self._run_and_confirm(programs, faults), self._loop).result()
+
+    async def _run_and_confirm(self, programs: Sequence[Program], faults: ProgramFaults | None) -> list[Trace | None]:
+        async with faults.in_force(self._folder) if faults else contextlib.nullcontext():
+            traces = await self._run_and_record(programs)
+        if self._spec.docker is None or self._must_stop():  # on another cluster, other clients may resolve locks
+            return traces
+        probed = ProbedCluster(lambda: self.cluster.pd_addresses, self._access)
+        confirmed = await confirm_lost_locks(traces, self._run_and_record, probed)
+        return [confirmed.get(at, trace) for at, trace in enumerate(traces)]
+
+    async def _run_and_record(self, programs: Sequence[Program]) -> list[Trace | None]:
+        traces = await self._watched.run(programs, self._must_stop)
         self._result.failure = self._result.failure or self._watched.failure
         try:
             with (self._folder / TRACES).open("ab") as file:

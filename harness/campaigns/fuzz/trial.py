@@ -56,6 +56,7 @@ def outcome_of_programs(result: FuzzResult) -> RunOutcome:
         findings = [failure_finding(result.failure)]
     elif not findings and code not in (ExitCode.VALID, ExitCode.INTERRUPTED):
         findings = [Finding(UNKNOWN, result.headline, result.headline)]
+    findings += [each.finding for each in listed if each.finding.only_reported]
     summary = " ".join(each.finding.summary for each in listed) or f"Programs: {result.facts()['programs']}."
     anomalies = [each.finding.name for each in listed]
     return RunOutcome(

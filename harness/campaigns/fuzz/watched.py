@@ -58,11 +58,16 @@ class WatchedCluster:
         except EnvironmentFailure as error:
             self.failure = str(error)
             return
-        crashes = [each for each in exits if each.cause == "crash"]
+        crashes = [each for each in exits if each.cause == "crash" and not _waits_for_pd(each)]
         if crashes and not self.crashes:
             self.suspects = self.interpreters.latest_programs()
             self.interpreters.abort()  # client-go would send the fatal request to the next leader
         self.crashes = crashes
         for each in exits:
-            if each.cause != "crash" and not each.recovered:
+            if each.cause != "crash" and not each.recovered and not _waits_for_pd(each):
                 self.failure = describe_exit(each)
+
+
+def _waits_for_pd(ended: ServerExit) -> bool:
+    """Return whether a server has only given up a start, as a store does while PD has no leader."""
+    return ended.failed_starts > 0 and not ended.is_hopeless

@@ -40,6 +40,8 @@ class FuzzWeights(NamedTuple):
     # Programs whose keys have old records, and how many runs of them. Each run costs ten writes.
     history_percent: int = 20
     histories: range = range(1, 4)
+    # The chance of each sort of argument of --extremes. Half of the programs have none, because they cost time.
+    edge_percent: int = 12
 
     # An optimistic transaction mostly writes, because its locks send nothing before the commit.
     optimistic_calls: tuple[str, ...] = weighted({WRITES: 4, "read": 3, "lock": 1})

@@ -11,6 +11,7 @@ from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import CLIENT, SERVERS
+from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.rng import Stream, by_weight
 from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.harness.run.asked import read_asked_run
@@ -20,6 +21,8 @@ from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 BANK: Final = "bank"
 RAW: Final = "raw"
+WEAK_READS: Final = "weak-reads"
+SMALL_LIMITS: Final = "small-limits"
 # The workloads with transactions whose checkers judge every read. The bank sees the most kinds of harm.
 WORKLOADS: Final = by_weight({"bank": 4, "register": 2, "scans": 2, "append": 1})
 _LONG_TICK_MS: Final = 1000
@@ -43,7 +46,9 @@ OF_WORKLOADS: Final[Mapping[str, Choices]] = {
         "scans": ("forward", "both", "reverse"),
         "lock_runs": (0, LONG_RUN),
     },
+    RAW: {"keys": (8, 8, 100), "batch": (4, 100)},
 }
+_LIMITS_AT_ONCE: Final = (0, 1, 2, 3, 3)  # many together would leave few operations
 
 # Most of TiKV's bugs were in splits, merges and snapshots, and needed a late message as well.
 LEADING: Final = by_weight({(RAFT, CHURN): 4, (RAFT,): 1, (CHURN,): 1, (): 2})
@@ -52,6 +57,7 @@ _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leadi
 # These wait for a commit, or make the library repeat raw writes (docs/findings.md).
 _NOT_FOR_RAW: Final = ("requests", "aimed", "commit-deadline", "connection-cut", "client-kill")
 
+_KEYSPACES_SINCE: Final = (7, 1, 0)  # API version 2 needs them in PD
 _CHANGED_ONE_IN: Final = 4  # options of a variant are drawn anew; few, so that it reaches the states of its parent
 
 
@@ -59,7 +65,7 @@ def possible_workloads(given: Mapping[str, Any], lacking: Sequence[Any], nemeses
     """Return the workloads to draw from, each as often as it weighs."""
     asks_for_transactions = any(name in given for name in OF_TRANSACTIONS if name != "value-size")
     raw = [RAW] if nemeses_for(RAW, nemeses) and not asks_for_transactions else []
-    return [name for name in (*WORKLOADS, *raw) if name not in lacking]
+    return [name for name in (*WORKLOADS, WEAK_READS, *raw) if name not in lacking]
 
 
 def nemeses_for(workload: str, nemeses: Sequence[str], named: Sequence[str] = ()) -> list[str]:
@@ -79,6 +85,16 @@ def draw_options(
     of_workload = {name: [each for each in values if each not in lacking] for name, values in of_workload.items()}
     workload_options = draw_values(stream, of_workload, parent.workload_options if parent else {})
     return options, workload_options
+
+
+def draw_limits(stream: Stream, given: Mapping[str, Any], parent: Recipe | None = None) -> dict[str, Any]:
+    """Draw ``--small-limits`` for a round; nothing if it gets none. They would override the user's own settings."""
+    if not given.keys().isdisjoint((SMALL_LIMITS, "kv-config", "pd-config")):
+        return {}
+    names = ",".join(sorted(stream.sample(LIMIT_NAMES, stream.choice(_LIMITS_AT_ONCE))))
+    if parent and not stream.chance(1, _CHANGED_ONE_IN):
+        names = parent.options.get(SMALL_LIMITS)
+    return {SMALL_LIMITS: names} if names else {}
 
 
 def too_new_modes(given: Mapping[str, Any]) -> list[str]:
@@ -108,17 +124,19 @@ def beyond_driver(given: Mapping[str, Any]) -> list[Any]:
     needs: dict[Any, Sequence[str]] = {"reverse": ["scan-reverse"], LONG_RUN: HOT_NEEDS}  # of the bank's options
     needs |= {mode: [str(mode)] for mode in modes}
     needs |= {name: traits_of(workload_class(name)).driver_needs for name in (*WORKLOADS, RAW)}
-    return [value for value, abilities in needs.items() if any(map(library.lacks, abilities))]
+    return [WEAK_READS, *(value for value, abilities in needs.items() if any(map(library.lacks, abilities)))]
 
 
 def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]) -> Choices:
     """Return the options that the user has not given, with the values that workload, release and driver can have."""
-    choices = dict(OF_CLUSTERS)
+    choices: dict[str, Sequence[Any]] = dict(OF_CLUSTERS)
     if "kv" in given or "pd-config" in given:  # they decide how many replicas there are
         del choices["replicas"]
     traits = traits_of(workload_class(workload))
     if traits.has_transactions:
         choices |= OF_TRANSACTIONS
+    if workload == RAW and given.keys().isdisjoint((*CLIENT, "kv-config")) and not _lacks_keyspaces(given):
+        choices["api-version"] = (1, 2)
     if given.get("commit") == "pipelined":  # it decides how transactions lock, and TiCDC does not support it
         choices.pop("locks", None)
         choices.pop("change-feed", None)
@@ -132,6 +150,10 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
         for name, values in choices.items()
         if name not in given
     }
+
+
+def _lacks_keyspaces(given: Mapping[str, Any]) -> bool:
+    return is_older(given.get("version", SERVERS["version"].default), _KEYSPACES_SINCE)
 
 
 def draw_values(stream: Stream, choices: Choices, inherited: Mapping[str, Any]) -> dict[str, Any]:

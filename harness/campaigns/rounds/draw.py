@@ -12,6 +12,8 @@ from collections.abc import Mapping, Sequence
 from statistics import median
 from typing import Any, Final
 
+from quorumquake.cluster.api.raft import QUICK_TICK_MS
+from quorumquake.harness.campaigns.fuzz.faults import FOR_PROGRAMS
 from quorumquake.harness.campaigns.rounds import focus, outages
 from quorumquake.harness.campaigns.rounds.choices import (
     BANK,
@@ -19,6 +21,7 @@ from quorumquake.harness.campaigns.rounds.choices import (
     OF_CLUSTERS,
     WORKLOADS,
     beyond_driver,
+    draw_limits,
     draw_nemeses,
     draw_options,
     draw_values,
@@ -165,10 +168,22 @@ def draw_recipe(tally: RoundsTally, number: int, nemeses: Sequence[str], guide: 
     stream = Streams(tally.seed)("round", number)
     if not tally.workload and set(tally.given) <= _FIT_PROGRAMS:
         if number % _PROGRAMS_EVERY == _PROGRAMS_EVERY // 2:
-            return Recipe(PROGRAMS, stream.below(2**32))
+            return _draw_programs(stream, tally.given, nemeses)
         if number % _FOCUS_EVERY == 1 and (kinds := _possible_focuses(tally.given, nemeses)):
             return _draw_focused(stream, kinds[(tally.seed + number // _FOCUS_EVERY) % len(kinds)], tally.given)
     return _draw_guided(stream, tally, nemeses, guide or Guide(tally.rounds), tally.workload)
+
+
+def _draw_programs(stream: Stream, given: Mapping[str, Any], nemeses: Sequence[str]) -> Recipe:
+    """Draw a round of ``fuzz``. Half of them have faults, and then quick elections."""
+    seed = stream.below(2**32)
+    options = draw_limits(stream, given)
+    fitting = [name for name in nemeses if name in FOR_PROGRAMS]
+    if not fitting or stream.chance(1, 2):
+        return Recipe(PROGRAMS, seed, options=options)
+    if "tick-ms" not in given:
+        options["tick-ms"] = QUICK_TICK_MS
+    return Recipe(PROGRAMS, seed, draw_nemeses(stream, fitting, ()), options)
 
 
 def _draw_guided(
@@ -192,7 +207,8 @@ def _draw_guided(
                 seed = parent.seed
             else:
                 drawn = parent.nemeses
-        return Recipe(chosen, seed, drawn, *draw_options(stream, chosen, given, lacking, parent))
+        options, workload_options = draw_options(stream, chosen, given, lacking, parent)
+        return Recipe(chosen, seed, drawn, options | draw_limits(stream, given, parent), workload_options)
 
     return max((draw_candidate() for _ in range(_CANDIDATES)), key=guide.promise)
 

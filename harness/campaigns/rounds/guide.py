@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.rounds.choices import OF_CLUSTERS
+from quorumquake.harness.campaigns.rounds.choices import OF_CLUSTERS, SMALL_LIMITS
 from quorumquake.harness.campaigns.rounds.states import OF_LOG
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round
 from quorumquake.harness.core.rng import Stream
@@ -93,4 +93,5 @@ class Guide:
 def _ingredients(recipe: Recipe) -> list[str]:
     """Return what the guide chooses. Large or slow clusters serve few operations, so they keep their small share."""
     options = {name: value for name, value in recipe.options.items() if name not in OF_CLUSTERS}
-    return [recipe.workload, *recipe.nemeses, *replace(recipe, options=options).choices()]
+    limits = [f"small {name}" for name in options.pop(SMALL_LIMITS, "").split(",")]
+    return [recipe.workload, *recipe.nemeses, *limits, *replace(recipe, options=options).choices()]

@@ -53,7 +53,7 @@ _IN_EVERY_ROUND: Final = {"cluster": NEW_IN_DOCKER, "deep": True, "vary-settings
 _CLIENT_KILL_EVERY_S: Final = 30
 # The search judges a release of TiKV. Each round would meet the same mistakes of client-go (docs/findings.md), and
 # they cannot hide anything in another program.
-_OF_PROGRAMS: Final = {"client-anomalies": "ignore", "without": ("open-reverse-scan",)}
+_OF_PROGRAMS: Final = {"client-anomalies": "ignore", "without": ("open-reverse-scan",), "extremes": True}
 
 
 class RoundOrder(msgspec.Struct, frozen=True):
@@ -232,6 +232,7 @@ def _run_workload(order: RoundOrder, scratch: str) -> Round:
         scenario = scenario_of(plan.spec, plan.schedule, finished.results)
         ended = summarise_run(order, finished)
         ended.states = sorted(of_metrics)
+        ended.has_failpoints = plan.cluster.describe().get("has_failpoints", False)
     except Exception as error:  # noqa: BLE001 (the other rounds go on)
         ended = _failed_round(order, error, scratch)
     ended.settings = settings_of(scenario.spec) if scenario else []
@@ -243,7 +244,8 @@ def _run_workload(order: RoundOrder, scratch: str) -> Round:
 
 def _run_programs(order: RoundOrder, scratch: str) -> Round:
     """Carry out a round of ``fuzz`` below ``scratch``."""
-    options = _given_to(order)
+    options = read_options({**order.recipe.options, "nemesis": order.recipe.nemeses}, RUN | SERVERS) | _given_to(order)
+    options["broken-rules"] = order.given.get("broken-rules", "report")
     options.pop("no-keep-data", None)  # programs keep none
     options |= {"seed": order.recipe.seed, "time-limit": float(order.length_s), "out": scratch}
     try:

@@ -16,7 +16,7 @@ from quorumquake.harness.campaigns.rounds.draw import draw_next, next_length_s
 from quorumquake.harness.campaigns.rounds.guide import Guide, new_states
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, fitted_length, run_round
 from quorumquake.harness.campaigns.rounds.summary import anomaly_groups, deserves_folder, why_no_data
-from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, RoundsTally
+from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.campaigns.workers import ProcessKilled, Worker
 from quorumquake.harness.core.errors import ExitCode, describe
@@ -24,6 +24,7 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.history.kept_data import keep_no_data
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.nemesis.registry import FAILPOINTS
 from quorumquake.reports.console import say
 from quorumquake.reports.many_runs import verdict_of
 
@@ -69,9 +70,7 @@ class Rounds(Source[RoundResult]):
         self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
         self._drawn += 1
         where = f" on {worker.address}" if worker.address else ""
-        words = [recipe.workload]
-        if recipe.workload != PROGRAMS:
-            words += ["--nemesis", ",".join(recipe.nemeses) or "none", *recipe.choices()]
+        words = [recipe.workload, "--nemesis", ",".join(recipe.nemeses) or "none", *recipe.choices()]
         say(f"round {tally.drawn}{where}, {order.length_s:g} s: {' '.join(words)}")
         for label in (label for label, numbers in tally.follow_ups.items() if tally.drawn in numbers):
             say(f"  this variant looks for the harm of the broken rule {printable(label)}")
@@ -121,6 +120,9 @@ class Rounds(Source[RoundResult]):
             if kept.data.exists() and (reason := why_no_data(ended.findings, anomaly_groups(earlier))):
                 keep_no_data(kept, reason)  # another machine has found the same meanwhile
         self._announce_end(ended)
+        if ended.has_failpoints and "nemesis" not in self._tally.given and FAILPOINTS not in self._tally.nemeses:
+            self._tally.nemeses += (FAILPOINTS,)
+            say(f"this build of TiKV has failpoints, so the search also draws {FAILPOINTS}")
 
     def _announce_end(self, ended: Round) -> None:
         states = count(len(new_states(self._tally.rounds)[-1]), "new state")

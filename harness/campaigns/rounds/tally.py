@@ -64,6 +64,7 @@ class Round(msgspec.Struct):
         messages: how many messages between the stores it has recorded.
         rule_checks: how many cases of the rules these have decided.
         states: what the stores did (``states.py``), without what was already common in this search.
+        has_failpoints: whether its stores were built with failpoints.
     """
 
     number: int
@@ -81,6 +82,7 @@ class Round(msgspec.Struct):
     messages: Count = 0
     rule_checks: Count = 0
     states: list[str] = []
+    has_failpoints: bool = False
 
     @property
     def has_verdict(self) -> bool:

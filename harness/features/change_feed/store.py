@@ -10,6 +10,7 @@ from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import Aborted, RefusedByServer, StoreError
 from quorumquake.cluster.api.layer import Layer
 from quorumquake.harness.core.feed import Attempt, Outcome, SafePoint
+from quorumquake.harness.core.op import WEAK_READS
 from quorumquake.harness.features.change_feed.record import FeedRecord
 
 MOST_KEYS: Final = 256  # recorded for one transaction or snapshot; some workloads read all they wrote, again and again
@@ -50,7 +51,8 @@ class RecordedStore(Layer):
             return None if getattr(self.inner, "has_unconfirmed_read", False) else snapshot.ts  # see ``old_reads``
 
         recording = self._recording()
-        return RecordedReads(snapshot, recording, certain_ts) if recording else snapshot
+        is_weak = any(each in WEAK_READS for each in where)
+        return RecordedReads(snapshot, recording, certain_ts) if recording and not is_weak else snapshot
 
     async def collect_garbage(self, safe_point: int) -> int:
         """Collect the old versions that the subscriber no longer needs; return the safe point in force."""

@@ -12,7 +12,7 @@ from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import INVOKE, OK, REQUESTS, Op
 from quorumquake.harness.core.probes import Conditions
 from quorumquake.nemesis.active_faults import ActiveFault
-from quorumquake.nemesis.effects import Dead, Filled, Paused, Severed, Slowed, Stalled, Unreachable
+from quorumquake.nemesis.effects import Dead, Filled, Lagging, Paused, Severed, Slowed, Stalled, Unreachable
 from quorumquake.workloads.parts.registry import traits_of
 
 MOST_KEYS: Final = 64  # of each sort: the workload's first ones, those that it wrote last, and those that fail
@@ -47,9 +47,9 @@ class FaultWatch:
         for fault in in_force:
             for effect in fault.effects:
                 match effect:
-                    case Dead() | Paused() | Stalled():
+                    case Dead(damage=None) | Paused() | Stalled():
                         gone.add(effect.node)
-                    case Slowed() | Filled():
+                    case Slowed() | Filled() | Lagging():
                         weak.add(effect.node)
                     case Unreachable():
                         weak.update(effect.nodes)

@@ -19,7 +19,7 @@ from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
-from quorumquake.harness.core.steps import FAULTS, KINDS, READS
+from quorumquake.harness.core.steps import EDGES, FAULTS, KINDS, READS
 from quorumquake.reports.fuzz import fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
 from quorumquake.reports.known import draft_entry
@@ -56,7 +56,7 @@ def test_the_user_can_vouch_for_a_nightly_but_not_for_an_old_release():
 
 def test_a_cluster_of_others_is_not_changed_or_read_beyond_our_prefix():
     risky = {"repeat", "split", "merge", "change-leader", "open-scan", "open-reverse-scan", "read-committed-follower"}
-    assert left_out(["9.0.0"], own_cluster=False).keys() == risky
+    assert left_out(["9.0.0"], own_cluster=False).keys() == {*risky, *EDGES}
     assert left_out(["9.0.0"], own_cluster=True) == {}
 
 

@@ -16,6 +16,7 @@ from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import write_tally
+from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.run.clusters import without_engine
@@ -46,7 +47,15 @@ def test_a_search_returns_to_the_nemesis_that_reaches_new_states(tmp_path):
 
 def test_a_search_soon_tries_every_workload_and_nemesis(tmp_path):
     recipes = [each.recipe for each in search(tmp_path, 30).rounds]
-    assert {each.workload for each in recipes[:10]} == {"bank", "register", "scans", "append", "raw", "fuzz"}
+    assert {each.workload for each in recipes[:15]} == {
+        "bank",
+        "weak-reads",
+        "register",
+        "scans",
+        "append",
+        "raw",
+        "fuzz",
+    }
     assert {name for each in recipes for name in each.nemeses} == set(usual_nemeses())
 
 
@@ -81,6 +90,33 @@ def test_raw_gets_only_faults_that_need_no_transaction(tmp_path, monkeypatch):
 def test_raw_is_not_drawn_for_a_user_who_asks_for_transactions(tmp_path, given, nemeses):
     tally = search(tmp_path, 12, tally=RoundsTally(1, None, given, nemeses=nemeses))
     assert "raw" not in {each.recipe.workload for each in tally.rounds}
+
+
+def limits_in(tally):
+    return {name for each in tally.rounds for name in each.recipe.options.get("small-limits", "").split(",") if name}
+
+
+def test_a_search_tries_every_limit_and_programs_with_and_without_faults(tmp_path):
+    tally = search(tmp_path, 60)
+    assert limits_in(tally) == set(LIMIT_NAMES)
+    assert {bool(each.recipe.nemeses) for each in tally.rounds if each.recipe.workload == "fuzz"} == {False, True}
+
+
+@pytest.mark.parametrize("given", [{"kv-config": "own.toml"}, {"small-limits": None}])
+def test_no_drawn_limit_overrides_the_user(tmp_path, given):
+    assert not limits_in(search(tmp_path, 12, tally=RoundsTally(1, None, given, nemeses=("kill",))))
+
+
+@pytest.mark.parametrize(
+    ("has", "given", "draws"), [(True, {}, True), (False, {}, False), (True, {"nemesis": ["kill"]}, False)]
+)
+def test_a_search_finds_out_that_its_build_has_failpoints(tmp_path, has, given, draws):
+    def answer(order):
+        return RoundResult(Round(order.number, order.recipe, ExitCode.VALID, [], 90, has_failpoints=has))
+
+    tally = RoundsTally(1, "bank", given, nemeses=("kill",))
+    carry_out(Rounds(tmp_path, tally, None, ()), [Scripted(answer)], Limits(4))
+    assert bool(rounds_with("failpoints", tally)) == draws
 
 
 def test_a_tally_stops_storing_a_common_state(tmp_path):

@@ -44,7 +44,9 @@ def test_runs_differ_and_leave_some_faults_out():
         plan_run(spec)
 
 
-@pytest.mark.parametrize("workload", [name for name in WORKLOADS if name not in {"http", "placement", "raw"}])
+@pytest.mark.parametrize(
+    "workload", [name for name in WORKLOADS if name not in {"http", "placement", "raw", "weak-reads"}]
+)
 def test_all_workloads_accept_what_is_drawn(workload):
     specs = generation(search(workload=workload), size=20)
     assert [plan_run(spec).workload.name for spec in specs] == [workload] * 20

@@ -5,6 +5,7 @@ package driver
 import (
 	"context"
 	"io"
+	"math"
 	"time"
 
 	"github.com/tikv/client-go/v2/txnkv"
@@ -145,6 +146,9 @@ func (s *server) withSender(ctx context.Context, r *protocol.Request) context.Co
 	from := &trace.Sender{Process: r.Process, Began: trace.MonotonicNS()}
 	if isRead(r) || r.Op == protocol.OpReadReplica || r.Op == protocol.OpReadSafeReplica {
 		from.StartTS = r.TS
+		if r.Flags&protocol.FlagHighest != 0 {
+			from.StartTS = math.MaxUint64
+		}
 	} else if !r.IsRaw() {
 		from.Job = r.Op
 	}

@@ -70,12 +70,17 @@ const (
 	FlagStale
 	FlagPipelined
 	FlagFair
+	FlagReadCommitted
+	FlagHighest
 )
 
 // flagOf has the flag for each word of the protocol that is no default.
 var flagOf = map[string]int{
 	"pessimistic": FlagPessimistic, "fair": FlagFair, "follower": FlagFollower, "stale": FlagStale,
 	"async": FlagAsyncCommit, "one-phase": FlagOnePhase, "pipelined": FlagPipelined,
+	// Our additions, only for a snapshot.
+	"highest": FlagHighest, "read-committed": FlagReadCommitted,
+	"read-committed-follower": FlagReadCommitted | FlagFollower,
 }
 
 // Request is a message of the harness. Writes are applied before the operation.

@@ -4,6 +4,7 @@ package reads
 import (
 	"bytes"
 	"context"
+	"math"
 	"sync/atomic"
 
 	tikverr "github.com/tikv/client-go/v2/error"
@@ -40,6 +41,9 @@ func (s *Reader) Open(connection *txnkv.Client, snapshot *txnsnapshot.KVSnapshot
 	}
 	if flags&(protocol.FlagFollower|protocol.FlagStale) != 0 {
 		preferZone(snapshot, s.Zone)
+	}
+	if flags&protocol.FlagReadCommitted != 0 {
+		snapshot.SetIsolationLevel(txnsnapshot.RC)
 	}
 	variables := *kv.DefaultVars
 	variables.Killed = &s.killed
@@ -129,7 +133,11 @@ func (s *Reader) scan(
 // Snapshot reads from the snapshot at r.TS.
 func Snapshot(ctx context.Context, kv *txnkv.Client, zone string, r *protocol.Request, answer *protocol.Reply) error {
 	s := &Reader{Witness: witness.Witness{Sender: trace.SenderIn(ctx)}, Zone: zone}
-	s.Open(kv, kv.GetSnapshot(r.TS), r.Flags)
+	ts := r.TS
+	if r.Flags&protocol.FlagHighest != 0 {
+		ts = math.MaxUint64
+	}
+	s.Open(kv, kv.GetSnapshot(ts), r.Flags)
 	defer s.Witness.Report(answer, true)
 	return s.Read(ctx, r, answer)
 }

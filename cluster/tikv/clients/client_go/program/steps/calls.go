@@ -132,12 +132,16 @@ func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 		out.Locked = step.Keys
 		return t.kv.LockKeys(forever, kv.NewLockCtx(0, lifetimeMS, time.Now()), keys...)
 	}
+	waitMS := int64(lifetimeMS)
+	if t.program.has(noWait) {
+		waitMS = kv.LockNoWait
+	}
 	var attempt *kv.LockCtx
 	for range lockAttempts {
 		if out.TS, err = t.client.GetTimestamp(forever); err != nil {
 			return err
 		}
-		attempt = kv.NewLockCtx(out.TS, lifetimeMS, time.Now())
+		attempt = kv.NewLockCtx(out.TS, waitMS, time.Now())
 		attempt.LockOnlyIfExists = step.Call == "lock-if-exists"
 		if step.Call == "shared-lock" {
 			shareLock(attempt)
@@ -183,11 +187,17 @@ func (t *txn) commit(mode string, out *Outcome) error {
 	t.kv.SetEnable1PC(mode == "one-phase")
 	var done transaction.TxnInfo // stays empty if there was nothing to commit
 	t.kv.SetCommitCallback(func(info string, _ error) { _ = json.Unmarshal([]byte(info), &done) })
+	for _, key := range t.moreKeys(t.number) {
+		if err := t.kv.Set(key, []byte("more")); err != nil {
+			return err
+		}
+	}
 	err := t.kv.Commit(t.faults.asSender())
 	// The outcome of an abandoned commit is unknown, unless client-go was rolling it back: then it had failed.
 	switch last := t.faults.abandonedAt(); {
 	case err == nil:
 		out.TS = done.CommitTS
+		out.Held = t.wire.log.Load().held()
 	case tikverr.IsErrorUndetermined(err) || (last != nil && !last.isRollback):
 		out.Status = "info"
 	case t.mayHaveCommitted != nil:
@@ -240,7 +250,7 @@ func (r *run) read(step Step, snapshot *txnsnapshot.KVSnapshot, own *transaction
 			err = nil
 		}
 	case "batch-get":
-		entries, failure := batchGet(forever, keys)
+		entries, failure := batchGet(forever, slices.Concat(keys, r.moreKeys(step.Txn)))
 		for _, key := range keys {
 			found[string(key)] = entries[string(key)]
 		}

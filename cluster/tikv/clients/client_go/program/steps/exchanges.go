@@ -41,10 +41,11 @@ type exchangeLog struct {
 	exchanges []Exchange
 	positions map[string]int // in exchanges, by the text of an exchange without its counts
 	total     int
+	holdings  *holdings
 }
 
 func newExchangeLog(keys [][]byte) *exchangeLog {
-	return &exchangeLog{keys: keys, txns: map[uint64]int{}, positions: map[string]int{}}
+	return &exchangeLog{keys: keys, txns: map[uint64]int{}, positions: map[string]int{}, holdings: newHoldings()}
 }
 
 func (l *exchangeLog) follow(startTS uint64, txn int) {
@@ -77,6 +78,7 @@ func (l *exchangeLog) add(req *tikvrpc.Request, resp *tikvrpc.Response, err erro
 		exchange.Answer = "unknown"
 	} else if regionError, _ := resp.GetRegionError(); regionError == nil {
 		l.describeAnswer(&exchange, req, resp)
+		l.holdings.afterAnswer(req, resp)
 	} else {
 		return
 	}
@@ -143,7 +145,7 @@ func (l *exchangeLog) describeAnswer(exchange *Exchange, req *tikvrpc.Request, r
 	case *kvrpcpb.PessimisticLockResponse:
 		if keys := keysOf(req); len(r.Values) == len(keys) {
 			for i, key := range keys {
-				exchange.Values = append(exchange.Values, [2]string{l.names(key), string(r.Values[i])})
+				exchange.Values = append(exchange.Values, [2]string{l.names(key), unpadded(string(r.Values[i]))})
 			}
 		}
 	}

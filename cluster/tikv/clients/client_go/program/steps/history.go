@@ -29,7 +29,7 @@ func (r *run) writeHistory(step Step) error {
 		return nil
 	}
 	if strings.Contains(initialKeys, step.Keys) {
-		return r.putAlone(key, initialValue)
+		return r.putAlone(key, r.program.value(0))
 	}
 	return r.commitAlone(func(t *transaction.KVTxn) error { return t.Delete(key) })
 }

@@ -18,10 +18,9 @@ import (
 )
 
 const (
-	allKeys      = "abcd" // a and b lie in one region, c and d in the next
-	initialKeys  = "ac"   // the others are absent at first
-	initialValue = "0"
-	lifetimeMS   = 1000 // the lifetime of locks; short, so that no call waits long for an abandoned transaction
+	allKeys     = "abcd" // a and b lie in one region, c and d in the next
+	initialKeys = "ac"   // the others are absent at first
+	lifetimeMS  = 1000   // the lifetime of locks; short, so that no call waits long for an abandoned transaction
 )
 
 // Step is a call of client-go, a fault of a transaction's requests, or an order to the servers.
@@ -58,6 +57,7 @@ type Outcome struct {
 	Committed bool        `json:"committed,omitempty"` // the requests of a failed commit may have committed it
 	Stuck     bool        `json:"stuck,omitempty"`     // the call stayed open with nothing to wait for
 	Exchanges []Exchange  `json:"exchanges,omitempty"` // of the whole program, if Repeated, Committed or Stuck is set
+	Held      []HeldLock  `json:"held,omitempty"`      // when a commit had succeeded
 }
 
 // Interpreter carries out one program after the other, each on fresh keys.
@@ -107,9 +107,9 @@ type run struct {
 func (r *run) key(name byte) []byte {
 	age := r.began.UnixMicro()
 	if name < 'c' {
-		return fmt.Appendf(nil, "%s0/%016x/%c", r.prefix, age, name)
+		return fmt.Appendf(nil, "%s0/%016x/%s", r.prefix, age, r.program.keyEnd(name))
 	}
-	return fmt.Appendf(nil, "%s1/%016x/%c", r.prefix, ^uint64(age), name)
+	return fmt.Appendf(nil, "%s1/%016x/%s", r.prefix, ^uint64(age), r.program.keyEnd(name))
 }
 
 func (r *run) keys(names string) (keys [][]byte) {
@@ -155,7 +155,7 @@ func (r *run) prepare() (err error) {
 		}
 	}
 	for _, key := range r.keys(initialKeys) {
-		if err = r.putAlone(key, initialValue); err != nil {
+		if err = r.putAlone(key, r.program.value(0)); err != nil {
 			return err
 		}
 	}
@@ -190,6 +190,9 @@ func (r *run) start(i int, step Step) <-chan struct{} {
 					out.Status = "fail"
 				}
 			}
+			for i := range out.Values {
+				out.Values[i][1] = unpadded(out.Values[i][1])
+			}
 			out.Ended = int64(time.Since(r.began))
 		}
 	}
@@ -197,8 +200,8 @@ func (r *run) start(i int, step Step) <-chan struct{} {
 		timed(func() error { return r.order(step) })()
 		return r.after(nil, func() {})
 	}
-	if isHistory(step) {
-		return r.after(nil, timed(func() error { return nil })) // prepare has written it
+	if isHistory(step) || isEdge(step) {
+		return r.after(nil, timed(func() error { return nil })) // it has had its effect
 	}
 	if step.Txn == 0 {
 		return r.after(nil, timed(func() error { return r.readAlone(step, out) }))
@@ -208,14 +211,14 @@ func (r *run) start(i int, step Step) <-chan struct{} {
 		timed(func() error { t.faults.add(step.Call, step.Mode, r.keys(step.Keys)); return nil })()
 		return r.after(t.last, func() {})
 	}
-	t.last = r.after(t.last, timed(func() error { return t.call(step, fmt.Append(nil, i+1), out) }))
+	t.last = r.after(t.last, timed(func() error { return t.call(step, []byte(r.program.value(i+1)), out) }))
 	return t.last
 }
 
 // describe returns the text of an error, with the short names of the keys.
 func (r *run) describe(err error) string {
 	text := strings.TrimSpace(err.Error())
-	for i, key := range r.keys(allKeys) {
+	for i, key := range slices.Backward(r.keys(allKeys)) { // a key may begin with the one before it
 		text = strings.ReplaceAll(text, string(key), allKeys[i:i+1])
 	}
 	if tikverr.IsErrKeyExist(err) {

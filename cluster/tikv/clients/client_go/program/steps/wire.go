@@ -190,6 +190,7 @@ func (w *wire) sendCounted(
 	now := w.traffic.Load()
 	now.underWay.Add(1)
 	defer now.underWay.Add(-1)
+	w.log.Load().holdings.beforeSending(req)
 	resp, err := w.Client.SendRequest(ctx, store, req, timeout)
 	w.log.Load().add(req, resp, err)
 	if isLost && err == nil {

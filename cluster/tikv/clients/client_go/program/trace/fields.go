@@ -161,6 +161,7 @@ func modesOf(req *tikvrpc.Request) (modes []string) {
 	}
 	add("replica-read", req.ReplicaRead)
 	add("stale-read", req.StaleRead)
+	add("read-committed", req.IsolationLevel == kvrpcpb.IsolationLevel_RC)
 	add("retry", req.IsRetryRequest)
 	return modes
 }

@@ -1,0 +1,38 @@
+"""The base of faults that only a running store can have."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.rng import Stream
+from quorumquake.nemesis.fault import LastingFault
+from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
+from quorumquake.nemesis.targets import FaultParams, find_available_targets
+
+
+class StoreFault(LastingFault):
+    """A fault within stores. It is not part of ``all``."""
+
+    in_all = False
+    needs_roles = (TIKV,)
+
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the target stores. The aim ``one`` is a random store."""
+        plan = super().draw(stream, topology)
+        return {**plan, "nodes": [stream.choice(topology.stores)]} if plan["on"] == "one" else plan
+
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's values. Raise UsageError unless it names only stores."""
+        plan = super().complete(given, topology)
+        if others := [node for node in plan["nodes"] if node not in topology.stores]:
+            raise UsageError(f"only stores have this fault, and {others[0]} is none")
+        return plan
+
+    def running_stores(self, plan: FaultParams, situation: Situation) -> list[str]:
+        """Return the targets that run, or else another store. Raise NotApplicable if no store runs."""
+        running = find_available_targets(plan, situation, situation.down)
+        if not (targets := [node for node in running if node in situation.topology.stores]):
+            raise NotApplicable("every store is down already")
+        return targets

@@ -1,0 +1,68 @@
+"""Single threads of a store fall behind the others. A scheduler may do that to any thread, at any instruction."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from quorumquake.cluster.api.inside_stores import SLOW_THREADS
+from quorumquake.harness.config.option_types import NAMES, whole_number
+from quorumquake.harness.core.errors import require_names
+from quorumquake.harness.core.rng import Stream
+from quorumquake.nemesis.effects import Lagging
+from quorumquake.nemesis.fault import Injection, Parameter
+from quorumquake.nemesis.situation import Situation, Topology
+from quorumquake.nemesis.store_fault import StoreFault
+from quorumquake.nemesis.targets import FaultParams
+
+# How the names of the threads begin. Each request passes some of the first group.
+_OF_REQUESTS: Final = {
+    "grpc": "grpc-server",
+    "scheduler": "sched",
+    "reads": "unified-read",
+    "raft": "raftstore|rs-",
+    "apply": "apply",
+}
+_OTHERS: Final = {
+    "log-writer": "store-writer",
+    "snapshots": "region-worker|snap-",
+    "resolved-ts": "resolved-ts|advanced-ts|rts-scan|check-leader",
+    "feed": "cdc",
+    "pd": "pd-worker|tso",
+    "lock-waits": "waiter-manager|deadlock",
+    "gc": "gc-",
+    "rocksdb": "rocksdb",
+}
+POOLS: Final = _OF_REQUESTS | _OTHERS
+STALL_MS: Final = (50, 200, 200, 1_000)
+
+
+class SlowThreads(StoreFault):
+    """Threads of some pools stand still in turn, while the rest of their store goes on."""
+
+    kind = "slow-threads"
+    wording = ("period of slow threads", "periods of slow threads")
+    needs = (SLOW_THREADS,)
+    aims_at = (("stores", 2), ("region-leader", 1), ("one", 1))
+    parameters = (Parameter("pools", NAMES), Parameter("stall_ms", whole_number(10, 5_000), STALL_MS[1]))
+
+    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
+        """Return the percentages of short, middle and long faults: few long ones, so that many pools get a turn."""
+        return (0, 90, 10)
+
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the target stores, a pool that serves requests, another pool, and the longest stall."""
+        pools = [stream.choice(list(each)) for each in (_OF_REQUESTS, _OTHERS)]
+        return {**super().draw(stream, topology), "pools": pools, "stall_ms": stream.choice(STALL_MS)}
+
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's values. Without ``pools``, it has all."""
+        plan = super().complete(given, topology)
+        require_names("pool of threads", plan.get("pools", ()), POOLS)
+        return {**plan, "pools": list(plan.get("pools") or POOLS)}
+
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return an effect for each target store that runs."""
+        targets = self.running_stores(plan, situation)
+        pools = tuple(POOLS[name] for name in plan["pools"])
+        return Injection(targets, [Lagging(node, pools, plan["stall_ms"]) for node in targets])
