@@ -81,6 +81,7 @@ class FuzzSession:
         self._result.failure = ""
         self._search = FuzzSearch(self._run, self._must_stop, say, self._keep, tally, self._recognise, self._save)
         if spec.nemesis:
+            self._interpreters.expects_faults = True
             faults = ProgramFaults(spec, self.cluster, self._interpreters.borders, self._result)
             self._search.run_with_faults = partial(self._run, faults=faults)
 

@@ -24,6 +24,8 @@ from quorumquake.harness.system.go_program import CLIENT
 
 PROGRAM_S: Final = 60.0  # client-go retries for 20 to 40 s
 _FAILURES_IN_A_ROW: Final = 2  # of each lane; then the cluster counts as gone
+_FAILURES_UNDER_FAULTS: Final = 10
+_RECOVERY_S: Final = 5.0  # after each of these
 _REMEMBERED: Final = 5  # ended programs for each lane; they cover the seconds until a crash is noticed
 _IMPORTS: Final = re.compile(r"^import \(\n(.*?)^\)\n", re.MULTILINE | re.DOTALL)
 _decode: Final = msgspec.json.Decoder(tuple[StepOutcome, ...] | str).decode
@@ -37,6 +39,7 @@ class Interpreters:
         errors: why programs did not run to their end, and how often.
         has_crashed: whether client-go has ended by itself during a program.
         failure: why no more programs can run; empty as long as they can.
+        expects_faults: whether the cluster may be away for most of a minute.
     """
 
     def __init__(self, executable: Path, prefix: str, lanes: int, *, own_cluster: bool) -> None:
@@ -51,6 +54,7 @@ class Interpreters:
         self.errors: Counter[str] = Counter()
         self.has_crashed = False
         self.failure = ""
+        self.expects_faults = False
 
     def connect(self, addresses: Sequence[str], access: Access, log: Path) -> None:
         """Store PD's addresses, the access options and the log file. Each process connects at its first program."""
@@ -77,8 +81,11 @@ class Interpreters:
                         await self._end(lane)  # the open call must not disturb the next program
                     continue
                 self.errors[without_numbers(answer)] += 1
-                if self._in_a_row >= _FAILURES_IN_A_ROW * len(self._prefixes):
+                most = _FAILURES_UNDER_FAULTS if self.expects_faults else _FAILURES_IN_A_ROW
+                if self._in_a_row >= most * len(self._prefixes):
                     self.failure = f"the cluster does not run programs: {answer}"
+                elif self.expects_faults:
+                    await asyncio.sleep(_RECOVERY_S)
 
         await all_of(map(work, self._prefixes))
         return traces
