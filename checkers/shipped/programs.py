@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from quorumquake.checkers.shipped.catalogue import shipped_findings
+from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.checkers.store.programs import CRASH, STUCK, Violation, judge
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.steps import (
@@ -72,6 +73,8 @@ def recognise_program(
         text = found if isinstance(found, str) else found.explanation
         is_proven = bool(_PANIC_OF_ROLLBACK.search(text)) and _repeats_lock_and_prewrite(program)
         candidates = {"late-lock-panic": is_proven} if _PANIC in text else {}
+    elif found.rule == LOST_LOCK:  # the record does not show where the store kept the lock
+        candidates = {"hidden-lock": False} if program.kinds >= {"fair-lock", UNDONE} else {}
     else:
         trace = Trace(program, tuple(outcomes))
         case = _Case(trace, found, *trace.rows()[found.steps[0] - 1][1:])

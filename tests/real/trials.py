@@ -191,6 +191,10 @@ TRIALS = {
         "--time-limit 120",
         needs=(disks,),
     ),
+    "in-stores": Run(
+        f"quorumquake run bank {_IN_DOCKER} --deep --nemesis slow-threads,settings,damage --time-limit 120",
+        needs=(disks,),
+    ),
     "outage": Run("quorumquake run bank --cluster docker --deep --nemesis outage --seed 2"),
     "zones": Run(
         f"quorumquake run bank {_IN_DOCKER} --zones east,west,edge --client-zone edge --read-from mixed "
@@ -254,6 +258,14 @@ TRIALS = {
         ExitCode.ANOMALY,
         "server-crash",
         (local_engine,),
+        is_finding=True,
+    ),
+    "read-panic": Run(
+        "quorumquake run weak-reads --cluster docker --deep --pd 1 --nemesis slow-threads,settings,damage,clock "
+        "--change-feed --small-limits raft-cache,manifests,single-changes --seed 1 --time-limit 90",
+        ExitCode.ANOMALY,
+        "server-crash",
+        (disks,),
         is_finding=True,
     ),
     "rust-denies": Run(

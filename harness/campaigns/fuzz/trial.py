@@ -65,6 +65,7 @@ def outcome_of_programs(result: FuzzResult) -> RunOutcome:
         result.headline,
         summary,
         anomalies,
+        faults={kind: times for kind, times in result.faults.items() if times},
         took_s=result.took_s,
         known=result.known,
         findings=findings,

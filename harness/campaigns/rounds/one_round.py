@@ -252,7 +252,10 @@ def _run_programs(order: RoundOrder, scratch: str) -> Round:
         outcome = ProgramTrial(None, _OF_PROGRAMS | options, order.accepted, will_move=True).carry_out()
     except Exception as error:  # noqa: BLE001 (the other rounds go on)
         return _failed_round(order, error, scratch)
-    return Round(order.number, order.recipe, outcome.code, outcome.findings, outcome.took_s, known=outcome.known)
+    ended = Round(order.number, order.recipe, outcome.code, outcome.findings, outcome.took_s, known=outcome.known)
+    ended.faults = outcome.faults
+    ended.unverified = [name for name in order.recipe.nemeses if name not in names_of(outcome.faults)]
+    return ended
 
 
 def _failed_round(order: RoundOrder, error: Exception, scratch: str) -> Round:
