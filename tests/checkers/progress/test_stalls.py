@@ -173,3 +173,9 @@ def test_the_bound_follows_the_settings():
     assert timers_of({}, {}) == Timers()
     assert timers_of({"raftstore": quick, "resolved-ts": {"enable": False}}, {}).bound_ms == 64_000
     assert timers_of({"raftstore": {"raft-max-election-timeout-ticks": 50}}, {"lease": 60}).bound_ms == 392_000
+
+
+@pytest.mark.parametrize(("bandwidth", "longer_ms"), [("0KB", 0), ("100KB", 6_000)])
+def test_the_delay_of_a_quota_lengthens_the_bound(bandwidth, longer_ms):
+    quota = {"foreground-write-bandwidth": bandwidth, "max-delay-duration": "3s"}
+    assert timers_of({"quota": quota}, {}).bound_ms - timers_of({}, {}).bound_ms == longer_ms
