@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.harness.campaigns.fuzz.calls import left_out
-from quorumquake.harness.campaigns.fuzz.draw import draw_programs
+from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges
 from quorumquake.harness.campaigns.fuzz.search import REPETITIONS, SHRINK_S, FuzzSearch
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
@@ -19,6 +19,7 @@ from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.steps import EDGES, FAULTS, KINDS, READS
 from quorumquake.reports.fuzz import fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
@@ -71,6 +72,8 @@ def test_a_seed_draws_the_same_programs_without_what_is_left_out():
 @pytest.mark.long
 def test_every_kind_of_step_is_drawn_but_not_the_known_panic():
     programs = draw_programs(1, 200 * properties.SEEDS, ())
+    stream = Streams(1)("edges")
+    programs = [with_edges(each, stream, ()) for each in programs]
     assert {kind for program in programs for kind in program.kinds} == KINDS
     fatal = {("fair-lock", "undone"), ("repeat", "lock"), ("repeat", "prewrite")}
     for program in programs:
