@@ -19,7 +19,7 @@ from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault
 from quorumquake.nemesis.targets import FaultParams
 
-# A store checks the size of each table when it starts, but finds a flipped bit only while it serves.
+# A store checks the size of each table when it starts, but may not notice a flipped bit until it serves.
 _WAYS: Final = ("flip", "flip", "flip", "flip", "truncate", "remove")
 _COUNTS: Final = (1, 2, 4)
 _SEEDS: Final = 1_000_000

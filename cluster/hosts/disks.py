@@ -50,7 +50,7 @@ class ServerDisks:
         With ``after_start_ms``, restart the server first, and cut the power that long after its start. The kill
         precedes the loss, because a server that outlived its disk would see errors that no power loss causes.
         """
-        disk = self._disks()[node]
+        disk = self.of(node)
         server = self._servers[node]
         killed = await self._servers.kill(node)  # before a stall is lifted, or the server would finish its writes
         async with disk.unhindered():
@@ -68,18 +68,18 @@ class ServerDisks:
 
         The evidence is verified if a test write then waits, or succeeds after the thaw.
         """
-        evidence = await self._disks()[node].stall(on)
+        evidence = await self.of(node).stall(on)
         if not on:
             await self._servers.revive(node)
         return evidence
 
     async def stall_disk_and_log(self, node: str) -> Evidence:
         """Freeze the node's file system, and block the server's output. ``stall_disk`` ends both."""
-        return await self._disks()[node].stall(on=True, with_log=True)
+        return await self.of(node).stall(on=True, with_log=True)
 
     async def slow_disk(self, node: str, iops: int) -> Evidence:
         """Limit the server's control group to ``iops`` writes a second; 0 removes the limit."""
-        return await self._disks()[node].slow(iops)
+        return await self.of(node).slow(iops)
 
     async def fill_disk(self, node: str, on: bool, reserve_ms: int = 0) -> Evidence:
         """Fill the disk with a file; if ``on`` is false, remove it and restart a server that has exited meanwhile.
@@ -87,14 +87,14 @@ class ServerDisks:
         For the first ``reserve_ms``, some of the space that the server reserves stays free.
         """
         if on:
-            return await self._disks()[node].fill(reserve_ms / 1000)
-        evidence = await self._disks()[node].free()
+            return await self.of(node).fill(reserve_ms / 1000)
+        evidence = await self.of(node).free()
         await self._servers.revive(node)
         return evidence
 
     def unhindered(self, node: str) -> contextlib.AbstractAsyncContextManager[None]:
         """Return a context in which the node's disk is neither stalled nor slowed."""
-        return self._disks()[node].unhindered()
+        return self.of(node).unhindered()
 
     async def overflows(self, origin_ns: int) -> list[ServerExit]:
         """Return an entry for each disk that was ever found full without a fault, with times since ``origin_ns``."""

@@ -29,9 +29,8 @@ def why_no_live_settings(version: str) -> str:
 class StoreSettings:
     """Implements ``cluster.api.inside_stores.LiveSettings``. A store forgets the changes when it ends."""
 
-    def __init__(self, servers: Servers, port: int = KV_STATUS_PORT) -> None:
+    def __init__(self, servers: Servers) -> None:
         self._servers = servers
-        self._port = port
         self._originals: dict[str, tuple[int, dict[str, Any]]] = {}  # by node: its process, and the values to restore
 
     async def change_settings(self, node: str, settings: Mapping[str, SettingValue]) -> Evidence:
@@ -49,7 +48,7 @@ class StoreSettings:
             return Evidence(verified=True, measured={"restored": {}})
         if state.status != "running":
             raise EnvironmentFailure(f"{node} is {state.status}, so its settings cannot change")
-        url = PLAIN.url(f"{self._servers[node].host.address}:{self._port}", "/config")
+        url = PLAIN.url(f"{self._servers[node].host.address}:{KV_STATUS_PORT}", "/config")
         try:
             async with PLAIN.http_client(_ANSWER_S) as client:
                 return await _change(client, url, settings, originals)

@@ -5,8 +5,7 @@ import pytest
 from quorumquake.harness.core.generators import sequence, time_limit, until
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.extension import Extension
-
-PATIENCE_NS = 60 * SECOND
+from tests.support.paces import PATIENCE_NS
 
 
 def until_enough_operations(extension):
