@@ -19,9 +19,9 @@ from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault
 from quorumquake.nemesis.targets import FaultParams
 
-# A store checks the size of each table when it starts, but may not notice a flipped bit until it serves.
-_WAYS: Final = ("flip", "flip", "flip", "flip", "truncate", "remove")
-_COUNTS: Final = (1, 2, 4)
+# A store checks the size, the index and the properties of each table when it starts. Only damaged data meets clients.
+_WAYS: Final = ("flip", "flip-data", "flip-data", "flip-data", "flip-data", "truncate", "remove")
+_COUNTS: Final = (1, 4, 32)
 _SEEDS: Final = 1_000_000
 _SEED: Final = Parameter("seed", whole_number(0, _SEEDS), 0)
 

@@ -26,6 +26,7 @@ class Damage(msgspec.Struct, frozen=True):
 
     Attributes:
         how: ``flip`` a bit, ``truncate`` or ``remove`` a file, or ``tear`` a write that was never synced.
+            ``flip-data`` spares the index and the properties of a table.
         count: how many files it hits at most. ``tear`` hits one file of each log.
         seed: chooses among the files that exist, and the positions in them.
     """

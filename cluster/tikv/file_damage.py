@@ -20,6 +20,8 @@ _NAMES: Final[Mapping[FileSort, re.Pattern[str]]] = {
     "log": re.compile(r"\d+\.(?:raftlog|log)"),
     "manifest": re.compile(r"MANIFEST-\d+|CURRENT"),
 }
+# The property rocksdb.data.size, a varint. A table omits the prefix that a name shares with the one before it.
+_DATA_SIZE: Final = re.compile(rb"data\.size([\x80-\xff]{0,9}[\x00-\x7f])")
 
 
 class DamagedFile(msgspec.Struct, frozen=True):
@@ -54,16 +56,24 @@ def apply_damage(disk: LoopDisk, damage: Damage) -> list[DamagedFile]:
     found = []
     for path in draw.sample(paths, min(damage.count, len(paths))):
         content = _read(disk, path)
-        at = draw.randrange(len(content.rstrip(b"\0")) or 1)  # a log has room for later entries
+        used = len(content.rstrip(b"\0")) or 1  # a log has room for later entries
+        at = draw.randrange(_data_size(content) or used if damage.how == "flip-data" else used)
         if damage.how == "remove":
             path.unlink()
             found.append(DamagedFile(str(path.relative_to(disk.data)), len(content), 0))
             continue
-        rest = bytes([content[at] ^ 1 << draw.randrange(8)]) + content[at + 1 :] if damage.how == "flip" else b""
+        rest = bytes([content[at] ^ 1 << draw.randrange(8)]) + content[at + 1 :] if damage.how != "truncate" else b""
         if _replace(disk, path, content[:at] + rest):
             found.append(DamagedFile(str(path.relative_to(disk.data)), len(content), at))
     disk.sync()
     return found
+
+
+def _data_size(content: bytes) -> int:
+    """Return how many bytes at the beginning of a RocksDB table hold keys and values; 0 if the file does not say."""
+    numbers = _DATA_SIZE.findall(content)
+    size = sum((byte & 0x7F) << 7 * place for place, byte in enumerate(numbers[-1])) if numbers else 0
+    return size if size < len(content) else 0
 
 
 def _tear(disk: LoopDisk, paths: list[Path], draw: random.Random) -> list[DamagedFile]:

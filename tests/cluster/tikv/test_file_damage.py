@@ -46,6 +46,12 @@ def test_damage_of_tables_hits_no_other_file_and_survives_a_power_loss(disk, how
         assert content == (SYNCED[: file.at] if how == "truncate" else None)
 
 
+def test_a_flip_of_data_spares_what_a_store_checks_at_its_start(disk):
+    (disk.data / FILES[0]).write_bytes(SYNCED + b"\x08\x09\x02data.size\xac\x02" + SYNCED)
+    places = [apply_damage(disk, Damage("table", "flip-data", seed=seed))[0].at for seed in range(20)]
+    assert 200 < max(places) < 300
+
+
 def test_a_tear_keeps_all_synced_bytes_and_leaves_no_hole_in_a_log(disk):
     assert apply_damage(disk, Damage("log", "tear")) == []
     assert changed(disk) == {}
