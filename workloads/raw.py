@@ -9,19 +9,35 @@ from quorumquake.checkers.register.raw import FOUND, READS, RawRegisters
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError, Undetermined
-from quorumquake.cluster.api.raw import RAW_CALLS, RAW_KEYS, RawPair, is_raw
+from quorumquake.cluster.api.raw import RAW_CALLS, RAW_KEYS, RawPair, RawStore, is_raw
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import ATTEMPTS, OK, Op
 from quorumquake.harness.core.rng import Stream, by_weight
 from quorumquake.workloads.parts.base import KEYS, TxnWorkload, read_share
-from quorumquake.workloads.parts.client import Refused, TxnClient
+from quorumquake.workloads.parts.client import Key, Keyspace, Refused, TxnClient
 from quorumquake.workloads.parts.values import decode, encode
 
 BATCH: Final = WorkloadOption("batch", 4, "the most keys of a batch or a scan", minimum=2, added_later=True)
+ARGUMENTS: Final = WorkloadOption(
+    "arguments",
+    "plain",
+    "`extreme` has long and binary keys, and scans with tight limits",
+    ("plain", "extreme"),
+    added_later=True,
+)
+_TAILS: Final = (b"", b"\0", b"\xff" * 3_400, b"\0" * 9, b"\xff" * 9)  # TiKV encodes keys in groups of 8 bytes
 NOT_SWAPPED: Final = "unexpected-value"
 _READS: Final = by_weight({"get": 4, "batch-get": 1, "scan": 1})
 # Deletes are rare, because a read of an absent key does not show which of them it saw.
 _WRITES: Final = by_weight({"cas": 5, "put": 3, "batch-put": 2, "delete": 1, "batch-delete": 1})
+
+
+class _ExtremeKeyspace(Keyspace):
+    def bytes_of(self, key: Key) -> bytes:
+        return super().bytes_of(key) + _TAILS[int(key) % len(_TAILS)]
+
+    def key_of(self, data: bytes) -> Key:
+        return super().key_of(data.rstrip(b"\0\xff"))
 
 
 class Raw(TxnWorkload):
@@ -36,10 +52,13 @@ class Raw(TxnWorkload):
     needs = (RAW_KEYS,)
     driver_needs = ("raw-get", "raw-put")
     driver_wishes = tuple(f"raw-{call}" for call in RAW_CALLS)
-    OPTIONS = (KEYS, read_share(50), BATCH)
+    OPTIONS = (KEYS, read_share(50), BATCH, ARGUMENTS)
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
         super().__init__(options, run_id)
+        self._is_extreme = options.get(ARGUMENTS.name) == "extreme"
+        if self._is_extreme:
+            self._keyspace = _ExtremeKeyspace(self.name, run_id)
         self._keys = sorted(range(options["keys"]), key=self._keyspace.bytes_of)
         # A delete of unknown outcome excuses a key that is absent, so the other half of the keys is never deleted.
         self._deleted = range(options["keys"] // 2, options["keys"])
@@ -90,10 +109,10 @@ class Raw(TxnWorkload):
         return (RawRegisters(), Stats())
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Carry out an operation as one RawKV call. A read returns its keys with their values."""
+        """Carry out an operation by RawKV. A read returns its keys with their values."""
         assert is_raw(client.store)
         if f in READS:
-            found = self._decoded((await client.store.raw(f, self._arguments(f, value))).pairs)
+            found = self._decoded(await self._read(client.store, f, value))
             return [*found, *([key, None] for key, _ in value if all(key != other for other, _ in found))]
         try:
             answer = await client.store.raw(f, self._arguments(f, value))
@@ -106,6 +125,17 @@ class Raw(TxnWorkload):
             client.notes[FOUND] = self._decoded(answer.pairs)[0][1]
             raise _failure(NOT_SWAPPED, "", answer.attempts)
         return None
+
+    async def _read(self, store: RawStore, f: str, value: Any) -> Sequence[RawPair]:
+        """Read by one call. An extreme scan takes two: the limit of the first is 1, or half of the keys, or all."""
+        arguments = self._arguments(f, value)
+        if f != "scan" or not self._is_extreme:
+            return (await store.raw(f, arguments)).pairs
+        limit = (1, len(value) // 2 + 1, len(value))[value[0][0] % 3]
+        found = list((await store.raw(f, arguments, limit)).pairs)
+        if len(found) >= limit and (start := found[-1][0] + b"\0") < arguments[1][0]:
+            found += (await store.raw(f, [(start, None), arguments[1]])).pairs
+        return found
 
     def _arguments(self, f: str, value: Any) -> list[RawPair]:
         name = self._keyspace.bytes_of

@@ -34,9 +34,9 @@ class Model:
     def read(self, key):
         return self.data.get(key)
 
-    async def raw(self, call, pairs):
+    async def raw(self, call, pairs, limit=None):
         if call.endswith(("get", "scan")):
-            return RawAnswer(await self._read(call, [key for key, _ in pairs]), ())
+            return RawAnswer((await self._read(call, [key for key, _ in pairs]))[:limit], ())
         writes = [(*pairs[1], pairs[0][1])] if call == "cas" else pairs
         attempts, found = [0] * len(writes), []
         for at, write in enumerate(writes):
@@ -70,8 +70,8 @@ def drop(*_):
     pass
 
 
-def history_on(store, operations, seed=0, keys=8):
-    workload, ops = Raw({"keys": keys, "read_share": 50}, "test"), []
+def history_on(store, operations, seed=0, keys=8, **options):
+    workload, ops = Raw({"keys": keys, "read_share": 50, **options}, "test"), []
 
     def record(op):
         ops.append(op.replace(time=len(ops)))

@@ -152,11 +152,11 @@ class Saboteur(Model):
         super().__init__(0, 0.05)
         self.call, self.calls = call, 0
 
-    async def raw(self, call, pairs):
+    async def raw(self, call, pairs, limit=None):
         self.calls += 1
         if call == self.call and self.calls > 600 and self.random.random() < 0.3:
             return RawAnswer([], [1] * (1 if call == "cas" else len(pairs)))
-        return await super().raw(call, pairs)
+        return await super().raw(call, pairs, limit)
 
 
 @pytest.mark.parametrize("call", ["get", "batch-get", "scan", "put", "batch-put", "delete", "batch-delete", "cas"])
@@ -223,3 +223,19 @@ def test_the_borders_of_regions_are_encoded_only_in_a_keyspace(monkeypatch):
         found.append(api.encode(b"key"))
     asyncio.run(api.close())
     assert found == [b"key", encode_key(b"r\0\0\7key")]
+
+
+class OffByOne(Model):
+    async def raw(self, call, pairs, limit=10_240):
+        return await super().raw(call, pairs, limit - 1)
+
+
+class EndsKeysAtZero(Model):
+    def apply(self, key, *rest):
+        return super().apply(key.rstrip(b"\0"), *rest)
+
+
+@pytest.mark.parametrize(("store", "expected"), [(Model, {}), (OffByOne, OF_TIKV), (EndsKeysAtZero, OF_TIKV)])
+def test_only_extreme_arguments_show_a_mistake_at_an_edge(store, expected):
+    assert blamed(history_on(store(1, 0), 300, keys=20)) == {}
+    assert blamed(history_on(store(1, 0), 300, keys=20, arguments="extreme")) == expected

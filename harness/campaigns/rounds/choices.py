@@ -46,7 +46,7 @@ OF_WORKLOADS: Final[Mapping[str, Choices]] = {
         "scans": ("forward", "both", "reverse"),
         "lock_runs": (0, LONG_RUN),
     },
-    RAW: {"keys": (8, 8, 100), "batch": (4, 100)},
+    RAW: {"keys": (8, 8, 100), "batch": (4, 100), "arguments": ("plain", "extreme")},
 }
 _LIMITS_AT_ONCE: Final = (0, 1, 2, 3, 3)  # many together would leave few operations
 

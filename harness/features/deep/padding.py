@@ -17,7 +17,7 @@ from quorumquake.checkers.store.stored_values import NAME, failed_at_values, fin
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import DamagedValue
 from quorumquake.cluster.api.layer import Layer
-from quorumquake.cluster.api.raw import RawAnswer, RawPair, is_raw
+from quorumquake.cluster.api.raw import RAW_SCAN_LIMIT, RawAnswer, RawPair, is_raw
 from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
@@ -99,8 +99,8 @@ class PaddedStore(Layer):
         read = await self.inner.read_replica(replica, keys, ts)
         return ReplicaRead(dict(self._padding.remove_all(read.values.items())), read.stores)
 
-    async def _raw(self, call: str, pairs: Sequence[RawPair]) -> RawAnswer:
-        answer = await self.inner.raw(call, _changed(self._padding.add, pairs))
+    async def _raw(self, call: str, pairs: Sequence[RawPair], limit: int = RAW_SCAN_LIMIT) -> RawAnswer:
+        answer = await self.inner.raw(call, _changed(self._padding.add, pairs), limit)
         return answer._replace(pairs=_changed(self._padding.remove, answer.pairs))
 
 

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, BinaryIO, Final
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
-from quorumquake.cluster.api.raw import RAW_READS, RawAnswer, RawPair
+from quorumquake.cluster.api.raw import RAW_READS, RAW_SCAN_LIMIT, RawAnswer, RawPair
 from quorumquake.cluster.api.requests import DONE_TO_REQUESTS
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.driver import protocol
@@ -28,7 +28,6 @@ from quorumquake.harness.core.replaced import replaces
 
 RESTART_PAUSES_S: Final = (0.0, 0.0, 0.1, 0.2, 0.5, 1.0, 2.0)  # by the number of recent starts
 RECENT_S: Final = 30.0
-RAW_SCAN_LIMIT: Final = 10_240  # the most that client-go and client-rust allow
 _MESSAGE_LENGTH: Final = 500  # characters of an error that the history keeps
 
 
@@ -189,12 +188,12 @@ class DriverStore:
 class DriverRawStore(DriverStore):
     """A client of RawKV, see ``cluster.api.raw.RawStore``."""
 
-    async def raw(self, call: str, pairs: Sequence[RawPair]) -> RawAnswer:
+    async def raw(self, call: str, pairs: Sequence[RawPair], limit: int = RAW_SCAN_LIMIT) -> RawAnswer:
         """Make the RawKV call named ``call``; return the resulting pairs, and the attempts if they are counted."""
         op = protocol.RAW + call
         keys = [key for key, _ in pairs]
         if call == "scan":
-            reply = await self.ask(op, start=keys[0], end=keys[1], limit=RAW_SCAN_LIMIT)
+            reply = await self.ask(op, start=keys[0], end=keys[1], limit=limit)
             return RawAnswer(list(zip(reply.keys, reply.values, strict=True)), [])
         if call in RAW_READS:
             reply = await self.ask(op, keys=keys)

@@ -9,14 +9,14 @@ from typing import Any
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
 from quorumquake.cluster.api.layer import Layer
-from quorumquake.cluster.api.raw import RAW_READS, RawAnswer, RawPair
+from quorumquake.cluster.api.raw import RAW_READS, RAW_SCAN_LIMIT, RawAnswer, RawPair
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go.protocol import GoReply
 from quorumquake.cluster.tikv.clients.client_go.store import GoRawStore, GoStore, GoStores
 from quorumquake.cluster.tikv.clients.driver.group import PANIC
 from quorumquake.cluster.tikv.clients.driver.process import DriverProcess, Failure
 from quorumquake.cluster.tikv.clients.driver.protocol import SENDING_BOUND_S
-from quorumquake.cluster.tikv.clients.driver.store import RAW_SCAN_LIMIT, DriverStore, DriverStores
+from quorumquake.cluster.tikv.clients.driver.store import DriverStore, DriverStores
 from quorumquake.cluster.tikv.clients.tap.audit import Answers, quoted
 from quorumquake.cluster.tikv.clients.tap.facts import Accusation, key_fact
 from quorumquake.cluster.tikv.clients.tap.questions import Tap, TapReport, note_mistake, reject_result
@@ -146,7 +146,7 @@ def _title_of(driver: DriverProcess) -> str:
 class WatchedRawStore(WatchedStore):
     """A client of RawKV, see ``cluster.api.raw.RawStore``."""
 
-    async def raw(self, call: str, pairs: Sequence[RawPair]) -> RawAnswer:
+    async def raw(self, call: str, pairs: Sequence[RawPair], limit: int = RAW_SCAN_LIMIT) -> RawAnswer:
         """Make the RawKV call named ``call``; return the resulting pairs, and the write attempts for each key."""
         tap, now = await self._stores.watch()
         is_write = call not in RAW_READS
@@ -154,7 +154,7 @@ class WatchedRawStore(WatchedStore):
         keys, values = [key for key, _ in sent], [value for _, value in sent]
         ask = partial(tap.ask, "raw", since=now.mark, call="write" if is_write else "read", keys=keys, values=values)
         try:
-            answer = await self.inner.raw(call, pairs)
+            answer = await self.inner.raw(call, pairs, limit)
         except errors.StoreError as error:
             report = await ask()
             if is_write and report.seen and report.complete:  # nothing keeps the library from sending it once more
@@ -167,7 +167,7 @@ class WatchedRawStore(WatchedStore):
         tap.is_used |= report.seen
         if not tap.proves(report):
             return RawAnswer(answer.pairs, answer.attempts or [1] * len(keys))
-        if wrong := _check_raw(call, pairs, answer, report):
+        if wrong := _check_raw(call, pairs, limit, answer, report):
             raise reject_result(f"raw-{call}", wrong)
         if is_write and not answer.pairs and 0 in report.attempts:
             key = keys[report.attempts.index(0)]
@@ -183,10 +183,12 @@ def _most_attempts(at_tap: Sequence[int], of_driver: Sequence[int]) -> list[int]
     return [max(counts) for counts in zip_longest(at_tap, of_driver[: len(at_tap)], fillvalue=0)]
 
 
-def _check_raw(call: str, pairs: Sequence[RawPair], answer: RawAnswer, report: TapReport) -> Accusation | None:
+def _check_raw(
+    call: str, pairs: Sequence[RawPair], limit: int, answer: RawAnswer, report: TapReport
+) -> Accusation | None:
     """Return what is wrong with the pairs that a raw call has returned; None if nothing is."""
     answers = Answers()
     answers.add(report)
     if call == "scan":
-        return answers.check_scan(pairs[0][0], pairs[1][0], RAW_SCAN_LIMIT, answer.pairs)
+        return answers.check_scan(pairs[0][0], pairs[1][0], limit, answer.pairs)
     return answers.check_values(answer.pairs)
