@@ -104,7 +104,7 @@ class NemesisClient:
         self._timeout_factor = REAL_TIMEOUT_FACTOR if self._real else 1.0
         self._active = ActiveFaults(cluster.faults)
         self._entries: dict[int, int] = {}  # the journal entries of the active faults
-        self._to_undo_again: dict[int, ActiveFault] = {}  # undone, but that was not verified; by journal entry
+        self._to_undo_again: dict[int, ActiveFault] = {}  # undone, but that was not verified; by journal entry, or id
         self._others = others or {}
         self._outages = cast("Outages", cluster.faults)
         self._longest_outage_ns = max((f.duration for f in schedule.faults if f.kind in OUTAGE_KINDS), default=0)
@@ -348,8 +348,8 @@ class NemesisClient:
         entry = self._entries.pop(fault.id, None)
         if evidence.verified:
             self._mark_undone(entry)
-        elif entry is not None:
-            self._to_undo_again[entry] = msgspec.structs.replace(fault, effects=effects)
+        elif entry is not None or (self._real and self._journal is None):
+            self._to_undo_again[fault.id if entry is None else entry] = msgspec.structs.replace(fault, effects=effects)
         return evidence
 
     async def _undo_outage(self, fault: ActiveFault) -> Evidence:

@@ -41,7 +41,7 @@ class StoreSettings:
         """
         state = await self._servers[node].state()
         pid, originals = self._originals.get(node, (0, {}))
-        if pid != state.pid:
+        if pid != state.pid or state.status in ("dead", "gone"):  # a remote engine names no process
             originals = {}
         self._originals[node] = (state.pid, originals)
         if not settings and not originals:

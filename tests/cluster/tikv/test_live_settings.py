@@ -66,11 +66,13 @@ def test_a_change_without_an_answer_is_undone(store):
     assert store.change().measured == {"restored": {"a": 1}}
 
 
-def test_a_value_that_stays_is_not_called_undone_until_the_store_ends(store):
+@pytest.mark.parametrize("pid", [7, 0], ids=["local", "remote"])
+def test_a_value_that_stays_is_not_called_undone_until_the_store_ends(store, pid):
+    store.process = ServerState("running", pid)
     store.change(a=2)
     store.refuses = "a"
     assert not store.change().verified
-    store.process = ServerState("paused", 7)
+    store.process = ServerState("paused", pid)
     with pytest.raises(EnvironmentFailure, match="paused"):
         store.change()
     store.process = ServerState("dead")

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from quorumquake.cluster.api import Capability
+from quorumquake.cluster.api import Capability, Evidence
 from quorumquake.harness.campaigns.fuzz.command import run_fuzz
 from quorumquake.harness.campaigns.fuzz.faults import FAULT_LOG, ProgramFaults
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -31,6 +31,22 @@ def test_faults_take_turns_and_end_with_the_programs(tmp_path, seconds, kinds, c
     assert (sum(map(bool, result.faults.values())), result.exit_code) == (kinds, code)
     assert (tmp_path / FAULT_LOG).exists() == bool(kinds)
     assert cluster.abnormal() == []
+
+
+def test_a_fault_that_stays_ends_the_search(tmp_path):
+    cluster = IdleCluster()
+    cluster.deterministic = False
+    cluster.capabilities = lambda: {"pause": Capability(available=True)}
+    cluster.faults.resume = lambda _: asyncio.sleep(0, Evidence(verified=False))
+    result = FuzzResult("docker", 1, "", "fail", [])
+    faults = ProgramFaults(make_spec("bank", nemesis="pause", seed=1), cluster, KEYS, result)
+
+    async def programs():
+        async with faults.in_force(tmp_path):
+            await asyncio.sleep(2)
+
+    cluster.run(programs())
+    assert "could not be undone" in result.failure
 
 
 @pytest.mark.parametrize(
