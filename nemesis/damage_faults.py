@@ -21,7 +21,7 @@ from quorumquake.nemesis.targets import FaultParams
 
 # A store checks the size, the index and the properties of each table when it starts. Only damaged data meets clients.
 _WAYS: Final = ("flip", "flip-data", "flip-data", "flip-data", "flip-data", "truncate", "remove")
-_COUNTS: Final = (1, 4, 32)
+_COUNTS: Final = (1, 4, 32, 32)
 _SEEDS: Final = 1_000_000
 _SEED: Final = Parameter("seed", whole_number(0, _SEEDS), 0)
 
@@ -29,7 +29,7 @@ _SEED: Final = Parameter("seed", whole_number(0, _SEEDS), 0)
 class _DamageFault(StoreFault):
     needs = (DAMAGE_FILES,)
     needs_majority = True
-    aims_at = (("region-leader", 1), ("one", 1))
+    aims_at = (("region-leader", 1),)  # the spare store may have no data
     recovery_ms = Kill.recovery_ms
     real_ms = 25_000
     files: ClassVar[FileSort]

@@ -74,7 +74,7 @@ VALUES: Final[Mapping[str, tuple[SettingValue, ...]]] = {
     "rocksdb.writecf.disable-auto-compactions": (True,),
     "rocksdb.lockcf.write-buffer-size": ("64KiB",),
 }
-_AT_ONCE: Final = 6
+_AT_ONCE: Final = 12  # so the five changes of a round try most settings
 
 
 def _word(key: str, value: SettingValue) -> str:
@@ -95,7 +95,7 @@ class SettingChange(StoreFault):
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
         """Return the percentages of short, middle and long faults. A store applies some values only at a tick."""
-        return (10, 70, 20)
+        return (10, 80, 10)
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the target stores and some settings, each as ``KEY=VALUE``."""

@@ -34,7 +34,9 @@ _OTHERS: Final = {
     "rocksdb": "rocksdb",
 }
 POOLS: Final = _OF_REQUESTS | _OTHERS
-STALL_MS: Final = (50, 200, 200, 1_000)
+# Most of a store's checks exist because it applies entries later than it commits them.
+_DRAWN: Final = ((*_OF_REQUESTS, "apply", "apply"), tuple(_OTHERS))
+STALL_MS: Final = (50, 200, 1_000, 1_000, 3_000)  # a long one has room for a transaction and a change of leader
 
 
 class SlowThreads(StoreFault):
@@ -52,7 +54,7 @@ class SlowThreads(StoreFault):
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the target stores, a pool that serves requests, another pool, and the longest stall."""
-        pools = [stream.choice(list(each)) for each in (_OF_REQUESTS, _OTHERS)]
+        pools = [stream.choice(each) for each in _DRAWN]
         return {**super().draw(stream, topology), "pools": pools, "stall_ms": stream.choice(STALL_MS)}
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:

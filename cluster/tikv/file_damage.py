@@ -22,6 +22,8 @@ _NAMES: Final[Mapping[FileSort, re.Pattern[str]]] = {
 }
 # The property rocksdb.data.size, a varint. A table omits the prefix that a name shares with the one before it.
 _DATA_SIZE: Final = re.compile(rb"data\.size([\x80-\xff]{0,9}[\x00-\x7f])")
+# Values of rocksdb.column.family.name. At its start, a store reads "raft", and the beginning of "default".
+_FAMILIES: Final = (b"write", b"write", b"write", b"default")
 
 
 class DamagedFile(msgspec.Struct, frozen=True):
@@ -53,6 +55,9 @@ def apply_damage(disk: LoopDisk, damage: Damage) -> list[DamagedFile]:
         return _tear(disk, paths, draw)
     if damage.files == "log":  # the older files may have nothing that the store still needs
         paths = list({path.parent: path for path in paths}.values())
+    if damage.how == "flip-data":
+        family = b"name" + draw.choice(_FAMILIES)
+        paths = [path for path in paths if family in _read(disk, path)] or paths
     found = []
     for path in draw.sample(paths, min(damage.count, len(paths))):
         content = _read(disk, path)
