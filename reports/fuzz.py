@@ -9,7 +9,7 @@ from typing import Final
 from quorumquake.checkers.store.programs import CHECKER
 from quorumquake.harness.config.options import CERTIFICATES
 from quorumquake.harness.core.errors import ExitCode, worst_code
-from quorumquake.harness.core.steps import EDGES, FAULTS, HISTORIES, ORDERS, SCANS, Step, StepOutcome
+from quorumquake.harness.core.steps import EDGES, FAULTS, HISTORIES, ORDERS, SCANS, FeedEvent, Step, StepOutcome
 from quorumquake.harness.core.text import listed, printable
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.reports.findings import add_finding_lines
@@ -66,8 +66,16 @@ def _result(step: Step, outcome: StepOutcome) -> str:
         return "unknown"
     if outcome.status != "ok":
         return f"{'failed' if outcome.status == 'fail' else 'unknown'}: {printable(outcome.error, 90)}"
+    if outcome.streams:
+        return ", ".join(_event(each) for each in outcome.streams[-1].events if each.kind != "resolved")
     values = ", ".join(f"{key} = {value}" if value else f"no {key}" for key, value in outcome.values)
     return values or ("nothing" if step.call in SCANS else "" if step.call in FAULTS else "ok")
+
+
+def _event(event: FeedEvent) -> str:
+    if event.kind not in ("prewrite", "committed"):
+        return event.kind
+    return printable(f"{event.kind} {event.value or 'none'} (old: {event.old_value or 'none'})", 90)
 
 
 def fuzz_text(result: FuzzResult, *, can_resume: bool = False) -> str:

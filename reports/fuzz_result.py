@@ -15,7 +15,7 @@ from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding, crash_signature, quoted_line
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
-from quorumquake.harness.core.steps import Trace
+from quorumquake.harness.core.steps import SUBSCRIBE, Trace
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
 from quorumquake.reports.findings import ListedFinding
@@ -125,6 +125,7 @@ class FuzzResult(msgspec.Struct):
         servers: the commits, the machine and the settings, for a bug report.
         accepted_crashes: those of ``crashes`` that have no program, and that ``--known`` accepts.
         faults: the number of verified faults of each kind of ``--nemesis``.
+        subscriptions: how many steps subscribed to the change feed. ``steps`` counts those that followed it to the end.
     """
 
     cluster: str
@@ -156,6 +157,7 @@ class FuzzResult(msgspec.Struct):
     accepted_crashes: list[str] = []
     broken_rules: str = "report"
     faults: dict[str, int] = {}
+    subscriptions: int = 0
 
     def __post_init__(self) -> None:
         if self.client_anomalies not in _OF_LIBRARY:
@@ -257,6 +259,7 @@ class FuzzResult(msgspec.Struct):
             (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
             (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),
             (not self.steps, ExitCode.UNKNOWN, "Unknown: no step succeeded"),
+            (2 * self.steps.get(SUBSCRIBE, 0) < self.subscriptions, ExitCode.UNKNOWN, "Unknown: the feed stood still"),
             (self.faults and not any(self.faults.values()), ExitCode.UNKNOWN, "Unknown: no fault was verified"),
             (any(each.is_only_reported for each in new), ExitCode.VALID, "Valid, but TiKV broke a rule"),
             (True, ExitCode.VALID, "Valid: no anomaly found" + (" but the accepted ones" if self.findings else "")),
@@ -268,11 +271,13 @@ class FuzzResult(msgspec.Struct):
         reasons: dict[str, list[str]] = {}
         for kind, reason in self.left_out.items():
             reasons.setdefault(reason, []).append(kind)
+        followed = f"{self.steps.get(SUBSCRIBE, 0):,} of {count(self.subscriptions, 'subscription')} judged to the end"
         facts = {
             "cluster": f"{self.cluster}, TiKV {listed(self.versions)}",
             "programs": f"{self.judged:,} of {self.drawn:,} judged in {length(round(self.took_s) * 10**9)}; the median"
             f" took {self.median_s:.2f} s; seed {self.seed}",
             "faults": ", ".join(f"{kind}: {times} verified" for kind, times in self.faults.items()),
+            "feed": followed if self.subscriptions else "",
             "not run": "; ".join(f"{times} times: {error}" for error, times in self.errors.items()),
             "left out": "; ".join(f"{listed(kinds)} ({reason})" for reason, kinds in reasons.items()),
             "crash": " ".join(self.loose_crashes()),

@@ -26,7 +26,7 @@ from quorumquake.harness.core import feed
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.system.tuning import no_garbage_collection
 
@@ -57,12 +57,20 @@ class FeedChecker:
         reading = _Reading(self._bank_total)
         with no_garbage_collection():
             try:
-                reading.read(self._lines())
+                reading.read(chain.from_iterable(_decoded(iter(self._lines()))))
             except OSError as error:
                 reading.doubt = f"the record of the change feed cannot be read: {error.strerror or error}"
             details = reading.finish()
         reading.found.link(cast("History", history))
         return reading.found.verdict(NAME, reading.doubt, details=details)
+
+
+def anomalies_in(entries: Iterable[feed.Entry]) -> list[Anomaly]:
+    """Return the anomalies of a record that belongs to no history. It need not be complete."""
+    reading = _Reading(None)
+    reading.read(entries)
+    reading.finish()
+    return reading.found.anomalies
 
 
 class _Unusable(Exception):
@@ -91,7 +99,7 @@ class _Reading:
         self._counts: Counter[str] = Counter()
         self._endings: Counter[str] = Counter()
 
-    def read(self, lines: Iterable[bytes]) -> None:
+    def read(self, entries: Iterable[feed.Entry | None]) -> None:
         handlers: dict[type, Callable[[Any], None]] = {
             feed.Attempt: self._attempt,
             feed.Outcome: self._commits.conclude,
@@ -108,7 +116,7 @@ class _Reading:
         }
         number = 1
         try:
-            for entry in chain.from_iterable(_decoded(iter(lines))):
+            for entry in entries:
                 handlers[type(entry)](entry)
                 number += 1
         except (msgspec.DecodeError, UnicodeDecodeError, _Unusable) as error:

@@ -30,12 +30,13 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 import msgspec
 
+from quorumquake.checkers.feed.of_programs import judge_streams
 from quorumquake.checkers.store.lost_locks import LOST_LOCK, find_lost_lock
+from quorumquake.checkers.store.program_replay import ProgramTxn, ReturnedValue, replay
 from quorumquake.harness.core.steps import (
     ABSENT,
     INITIAL,
@@ -43,9 +44,6 @@ from quorumquake.harness.core.steps import (
     OLD,
     READS,
     SCANS,
-    UNDONE,
-    WRITES,
-    Step,
     StepOutcome,
     Trace,
 )
@@ -83,43 +81,10 @@ class Violation(msgspec.Struct, frozen=True):
         return "wrong-retry" if outcome.repeated and outcome.status == "ok" and not self.by_library else self.rule
 
 
-@dataclass
-class _ProgramTxn:
-    id: int
-    start_ts: int
-    writes: dict[str, str] = field(default_factory=dict)
-    since: dict[str, int] = field(default_factory=dict)  # from when on nobody else may write each key
-    inserts: set[str] = field(default_factory=set)
-    number: int = 0  # of the step that commits it
-    commit: StepOutcome | None = None
-
-    def drop_deleted_inserts(self) -> None:
-        """Forget the writes of keys that were inserted and deleted: an optimistic commit only checks their absence."""
-        for key in self.inserts:
-            if self.writes[key] == ABSENT:
-                del self.writes[key], self.since[key]
-
-
-class _ReturnedValue(NamedTuple):
-    number: int
-    step: Step
-    outcome: StepOutcome
-    key: str
-    value: str
-    own: str | None  # the last write of its transaction
-
-    def wrong(self, rule: str, why: str, *others: int) -> Violation:
-        what = f"{self.key} = {self.value}" if self.value else f"no {self.key}"
-        by_library = self.own is not None or (self.value == ABSENT and self.key in self.outcome.unasked)
-        blame = " client-go never asked the region of that key." if by_library and self.own is None else ""
-        steps = (self.number, *filter(None, others))
-        return Violation(rule, steps, f"Step {self.number} returned {what}, {why}.{blame}", by_library)
-
-
 class _ModelVersion(NamedTuple):
     time: Time
     value: str
-    txn: _ProgramTxn | None = None
+    txn: ProgramTxn | None = None
 
     @property
     def number(self) -> int:
@@ -136,11 +101,13 @@ def judge(trace: Trace) -> Violation | None:
         if outcome.stuck:
             why = f"Step {number} stayed open, although all other transactions had ended, their locks had expired,"
             return Violation(STUCK, (number,), f"{why} and its regions served other writes.")
-    txns, reads = _replay(trace)
+    txns, reads = replay(trace)
     if found := next(itertools.chain(_wrong_scans(trace), _stale_snapshots(trace)), None):
         return found
     if found := _least_violations(trace, txns, reads):
         return _cause(trace, txns, reads, found)
+    if found := next(_wrong_feeds(trace, txns), None):
+        return found
     if trace.is_calm and (lost := find_lost_lock(trace)):
         why = f"Step {lost.commit} committed a write of {lost.key}, although step {lost.lock} had locked that key."
         calm = "No request had removed the lock, and no leader or region had changed."
@@ -149,7 +116,7 @@ def judge(trace: Trace) -> Violation | None:
 
 
 def _cause(
-    trace: Trace, txns: Sequence[_ProgramTxn], reads: Sequence[_ReturnedValue], found: list[Violation]
+    trace: Trace, txns: Sequence[ProgramTxn], reads: Sequence[ReturnedValue], found: list[Violation]
 ) -> Violation:
     """Return the violation to report: a ``false-failure`` if failed commits that took effect explain all ``found``.
 
@@ -175,42 +142,19 @@ def _cause(
     return found[0]
 
 
-def _replay(trace: Trace) -> tuple[list[_ProgramTxn], list[_ReturnedValue]]:
-    """Return what each transaction would commit, and each value that a call has returned."""
-    txns: dict[int, _ProgramTxn] = {}
-    reads: list[_ReturnedValue] = []
-    for number, step, outcome in trace.rows():
-        txn = (
-            txns.setdefault(step.txn, _ProgramTxn(step.txn, outcome.start_ts))
-            if outcome.start_ts
-            else _ProgramTxn(0, 0)
-        )
-        if step.call == "commit":
-            txn.number = number
-            txn.commit = outcome
-        if outcome.status != "ok":
-            continue
-        values = dict.fromkeys(step.keys if step.call in SCANS else "", ABSENT) | dict(outcome.values)
-        own = txn.writes if step.call in READS else {}
-        reads += [_ReturnedValue(number, step, outcome, key, value, own.get(key)) for key, value in values.items()]
-        for key in outcome.locked:
-            txn.since.setdefault(key, outcome.ts)
-        if step.call in WRITES and step.mode != UNDONE:
-            if step.call == "insert" and step.keys not in txn.writes:
-                txn.inserts.add(step.keys)
-            txn.writes[step.keys] = ABSENT if step.call == "delete" else str(number)
-            txn.since.setdefault(step.keys, txn.start_ts)
-    for txn in txns.values():
-        if txn.id not in trace.program.pessimistic:
-            txn.drop_deleted_inserts()
-    return list(txns.values()), reads
-
-
 def _wrong_scans(trace: Trace) -> Iterator[Violation]:
     for number, step, outcome in trace.rows():
         keys = [key for key, _ in outcome.values]
         if step.call in SCANS and keys != sorted(set(keys) & set(step.keys), reverse="reverse" in step.call):
             yield Violation("wrong-scan", (number,), f"Step {number} scanned {step.keys} and returned {''.join(keys)}.")
+
+
+def _wrong_feeds(trace: Trace, txns: Sequence[ProgramTxn]) -> Iterator[Violation]:
+    for number, step, outcome in trace.rows():
+        if outcome.streams:
+            commits = [entry for txn in txns for entry in txn.feed_entries(step.keys)]
+            for anomaly in judge_streams(step.keys, outcome.streams, commits, trace.outcomes[-1]):
+                yield Violation(anomaly.name, (number,), f"In step {number}, {anomaly.explanation}")
 
 
 def _stale_snapshots(trace: Trace) -> Iterator[Violation]:
@@ -229,7 +173,7 @@ def _stale_snapshots(trace: Trace) -> Iterator[Violation]:
 
 
 def _least_violations(
-    trace: Trace, txns: Sequence[_ProgramTxn], reads: Sequence[_ReturnedValue], doubted: Sequence[_ProgramTxn] = ()
+    trace: Trace, txns: Sequence[ProgramTxn], reads: Sequence[ReturnedValue], doubted: Sequence[ProgramTxn] = ()
 ) -> list[Violation]:
     """Try every outcome of the unknown commits, and return the shortest list of violations.
 
@@ -247,7 +191,7 @@ def _least_violations(
     return least or []
 
 
-def _choices(unknown: Sequence[_ProgramTxn], outcomes: Sequence[StepOutcome]) -> Iterator[dict[int, Time]]:
+def _choices(unknown: Sequence[ProgramTxn], outcomes: Sequence[StepOutcome]) -> Iterator[dict[int, Time]]:
     """Yield the possible commit times, by transaction number, for each subset and order of the unknown commits.
 
     A commit lies after every timestamp that a step had returned before the commit was called.
@@ -264,7 +208,7 @@ def _choices(unknown: Sequence[_ProgramTxn], outcomes: Sequence[StepOutcome]) ->
 
 
 def _violations(
-    txns: Sequence[_ProgramTxn], reads: Sequence[_ReturnedValue], commits: Mapping[int, Time]
+    txns: Sequence[ProgramTxn], reads: Sequence[ReturnedValue], commits: Mapping[int, Time]
 ) -> Iterator[Violation]:
     versions = {key: [_ModelVersion((0, 0), value)] for key, value in INITIAL.items()}
     committed = sorted((txn for txn in txns if txn.id in commits), key=lambda txn: commits[txn.id])
@@ -276,14 +220,14 @@ def _violations(
         yield from _judge_commit(txn, commits[txn.id], versions)
 
 
-def _judge_read(read: _ReturnedValue, versions: Sequence[_ModelVersion]) -> Violation | None:
+def _judge_read(read: ReturnedValue, versions: Sequence[_ModelVersion]) -> Violation | None:
     step = read.step
     outcome = read.outcome
     if read.own is not None:
-        return None if read.value == read.own else read.wrong("internal", "although its transaction wrote otherwise")
+        return None if read.value == read.own else _wrong(read, "internal", "although its transaction wrote otherwise")
     possible = [each for each in versions if not each.txn or (each.txn.commit or outcome).began < outcome.ended]
     if read.value not in (ABSENT, OLD) and all(each.value != read.value for each in possible):
-        return read.wrong("uncommitted-read", "which no transaction had committed")
+        return _wrong(read, "uncommitted-read", "which no transaction had committed")
     if step.mode.startswith("read-committed") or (step.mode == "highest" and step.call != "get"):
         return None
     if step.mode == "highest":
@@ -298,14 +242,22 @@ def _judge_read(read: _ReturnedValue, versions: Sequence[_ModelVersion]) -> Viol
         right = [newest.value]
         rule = "wrong-snapshot"
         why = f"but at its timestamp that key had {newest}"
-    return None if read.value in right else read.wrong(rule, why, newest.number)
+    return None if read.value in right else _wrong(read, rule, why, newest.number)
 
 
-def _acknowledged(txn: _ProgramTxn, before: float = float("inf")) -> bool:
+def _wrong(read: ReturnedValue, rule: str, why: str, *others: int) -> Violation:
+    what = f"{read.key} = {read.value}" if read.value else f"no {read.key}"
+    by_library = read.own is not None or (read.value == ABSENT and read.key in read.outcome.unasked)
+    blame = " client-go never asked the region of that key." if by_library and read.own is None else ""
+    steps = (read.number, *filter(None, others))
+    return Violation(rule, steps, f"Step {read.number} returned {what}, {why}.{blame}", by_library)
+
+
+def _acknowledged(txn: ProgramTxn, before: float = float("inf")) -> bool:
     return txn.commit is not None and txn.commit.status == "ok" and txn.commit.ended < before
 
 
-def _judge_commit(txn: _ProgramTxn, time: Time, versions: Mapping[str, Sequence[_ModelVersion]]) -> Iterator[Violation]:
+def _judge_commit(txn: ProgramTxn, time: Time, versions: Mapping[str, Sequence[_ModelVersion]]) -> Iterator[Violation]:
     for key, since in txn.since.items():
         for other in versions[key]:
             if other.txn is not txn and (since, 0) < other.time <= time:

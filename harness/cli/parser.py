@@ -191,6 +191,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
             help="Faults beside the programs: partition, kill, pause, slow-threads, settings. [default: none]",
         ),
         "broken-rules": replace(RUN["broken-rules"], help="Whether a lost lock is only reported, or fails the search."),
+        "change-feed": replace(RUN["change-feed"], help="Let the programs follow and check TiKV's change feed."),
     },
     {name: RUN[name] for name in ("seed", "known", "only-new", "out")},
     ACCESS,

@@ -171,7 +171,7 @@ FUZZ: Final = options_of(FuzzOptions)
 # What a continued search for programs keeps. The paths of certificates stay out of its folder.
 FIXED_IN_FUZZ: Final = {
     **{name: RUN[name] for name in ("cluster", "keyspace", "concurrency", "client-anomalies", "known", "only-new")},
-    **{name: RUN[name] for name in ("nemesis", "broken-rules")},
+    **{name: RUN[name] for name in ("nemesis", "broken-rules", "change-feed")},
     **{name: FUZZ[name] for name in ("with", "without", "extremes")},
     **SERVERS,
 }

@@ -7,6 +7,8 @@ from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.core.feed import RowKind
+
 KEYS: Final = "abcd"  # a and b lie in one region, c and d in the next
 ABSENT: Final = ""
 INITIAL: Final = {"a": "0", "b": ABSENT, "c": "0", "d": ABSENT}
@@ -22,8 +24,19 @@ AIMED_FAULTS: Final = ("abandon", "lose", "hold")
 FAULTS: Final = (*AIMED_FAULTS, "release", "short-lifetime", "repeat")
 ORDERS: Final = ("split", "merge", "change-leader")
 HISTORIES: Final = ("old-versions", "old-locks", "old-rollbacks")  # they come first, and keep the initial values
-EDGES: Final = ("long-keys", "nested-keys", "long-values", "many-keys", "no-wait")  # they apply to all calls
+# Extreme arguments, which apply to all calls.
+EDGES: Final = (
+    "long-keys",
+    "nested-keys",
+    "long-values",
+    "many-keys",
+    "no-wait",
+    "short-deadlines",
+    "low-max-commit-ts",
+)
 SET_UPS: Final = (*HISTORIES, *EDGES)
+SUBSCRIBE: Final = "subscribe"  # follows the change feed of a key, from the beginning of the program to its end
+_OF_NO_TXN: Final = (*ORDERS, *SET_UPS, SUBSCRIBE)
 
 UNDONE: Final = "undone"  # the mode of a write or a fair lock whose statement is rolled back
 SOURCES: Final = ("", "follower", "earlier", "stale", "highest", "read-committed", "read-committed-follower")
@@ -33,7 +46,7 @@ REPEATABLE: Final = ("lock", "prewrite", "decision")  # in the order in which a 
 
 MODES_OF_CALL: Final = {
     **dict.fromkeys(READS, SOURCES),
-    **dict.fromkeys((*ENDS, *FAULTS, *ORDERS, *SET_UPS), ("",)),
+    **dict.fromkeys((*ENDS, *FAULTS, *_OF_NO_TXN), ("",)),
     **dict.fromkeys(WRITES, ("", UNDONE)),
     **dict.fromkeys(LOCKS, ("", "values")),
     **dict.fromkeys(AIMED_FAULTS, REQUESTS),
@@ -42,7 +55,7 @@ MODES_OF_CALL: Final = {
     "repeat": REPEATABLE,
     "commit": COMMITS,
 }
-_ONE_KEY: Final = ("get", *WRITES, "lock-if-exists", "split", "change-leader", *HISTORIES)
+_ONE_KEY: Final = ("get", *WRITES, "lock-if-exists", "split", "change-leader", *HISTORIES, SUBSCRIBE)
 
 
 class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -78,12 +91,12 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
             has_keys = len(self.keys) <= 1
         else:
             has_keys = bool(self.keys) == (self.call in (*READS, *LOCKS))
-        in_txn = self.call not in (*ORDERS, *SET_UPS) and (self.call not in READS or self.mode in ("", "follower"))
+        in_txn = self.call not in _OF_NO_TXN and (self.call not in READS or self.mode in ("", "follower"))
         return (
             has_keys
             and self.keys == "".join(key for key in KEYS if key in self.keys)
             and self.mode in MODES_OF_CALL.get(self.call, ())
-            and (0 < self.txn <= MOST_TXNS and in_txn if self.txn else self.call in (*READS, *ORDERS, *SET_UPS))
+            and (0 < self.txn <= MOST_TXNS and in_txn if self.txn else self.call in (*READS, *_OF_NO_TXN))
         )
 
 
@@ -112,6 +125,8 @@ class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         for step in steps:
             if step.call in SET_UPS:
                 is_allowed = all(earlier.call in SET_UPS for earlier in kept)
+            elif step.call == SUBSCRIBE:
+                is_allowed = not pipelined  # TiCDC does not support these
             elif step.call == "repeat":
                 is_allowed = step.txn in ended
             elif step.txn in self.pessimistic:
@@ -172,6 +187,26 @@ class Exchange(msgspec.Struct, frozen=True, omit_defaults=True):
     lock: MetLock | None = None
 
 
+class FeedEvent(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A row of the change feed with its commit timestamp ``ts``, or a resolved timestamp."""
+
+    kind: RowKind | Literal["resolved"]
+    start_ts: int = 0
+    ts: int = 0
+    is_delete: bool = False
+    value: str = ABSENT
+    old_value: str = ABSENT
+
+
+class FeedStream(msgspec.Struct, frozen=True):
+    """What one store has sent about one key. The checkpoint lies between the initial values and the first step."""
+
+    checkpoint: int
+    region: int
+    store: int
+    events: tuple[FeedEvent, ...] = ()
+
+
 class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a step has returned.
 
@@ -191,6 +226,7 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
         exchanges: the program's requests about locks. Only a call that is ``stuck``, ``committed`` or ``repeated`` has
             them; they show the cause of its answer.
         held: the locks that had to exist when this commit had succeeded.
+        streams: what a subscription has received. It is ``ok`` if the last one has reached the closing read.
     """
 
     status: Literal["ok", "fail", "info"]
@@ -207,6 +243,7 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
     stuck: bool = False
     exchanges: tuple[Exchange, ...] = ()
     held: tuple[HeldLock, ...] = ()
+    streams: tuple[FeedStream, ...] = ()
 
 
 class Trace(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorumquake.cluster.tikv.releases import FAIR_LOCKS_SINCE, MODES_SINCE, NUMBERS, is_older, release_name
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.steps import EDGES, ORDERS
+from quorumquake.harness.core.steps import EDGES, ORDERS, SUBSCRIBE
 
 # A release of TiKV that has the call, as have all later ones.
 SINCE: Final = {
@@ -18,7 +18,7 @@ SINCE: Final = {
     "pipelined": (8, 1, 0),
     "shared-lock": (8, 5, 6),
 }
-_ONLY_OURS: Final = (*ORDERS, *EDGES, "repeat", "open-scan", "open-reverse-scan")
+_ONLY_OURS: Final = (*ORDERS, *EDGES, SUBSCRIBE, "repeat", "open-scan", "open-reverse-scan")
 
 
 def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[str] = ()) -> dict[str, str]:

@@ -22,14 +22,14 @@ from quorumquake.harness.config.given_options import fields_of, run_fields
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.steps import KINDS
+from quorumquake.harness.core.steps import KINDS, SUBSCRIBE
 from quorumquake.harness.core.text import length
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.fuzz import fuzz_text, outcomes_of
 from quorumquake.reports.fuzz_result import FuzzResult
 
-_OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values"}
+_OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values", SUBSCRIBE}
 _DEFAULTS: Final = {"cluster": "docker", "time-limit": 600.0, "concurrency": 6}
 
 
@@ -96,6 +96,10 @@ def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
     nemeses = tuple(typed.get("nemesis", ()))
     spec = RunSpec(workload="fuzz", **run_fields(given, {}) | {"nemesis": nemeses, "client": CLIENT_GO})
     require_fitting(spec)
+    if spec.change_feed and not spec.cluster_choice.owned:
+        raise UsageError(
+            "programs follow the change feed only with --cluster docker; elsewhere use `run --change-feed`"
+        )
     return spec, options
 
 

@@ -21,6 +21,8 @@ from quorumquake.harness.core.steps import (
     READS,
     REPEATABLE,
     SCANS,
+    SET_UPS,
+    SUBSCRIBE,
     UNDONE,
     WRITES,
     Program,
@@ -69,6 +71,16 @@ def with_edges(program: Program, stream: Stream, left_out: Collection[str]) -> P
     """Draw extreme arguments for a program. Its calls stay as they are."""
     edges = [Step(0, each) for each in EDGES if stream.chance(WEIGHTS.edge_percent, 100) and each not in left_out]
     return Program((*edges, *program.steps), program.pessimistic)
+
+
+def with_subscriptions(program: Program, stream: Stream) -> Program:
+    """Let a program follow the change feed of each key that it writes, unless it has a pipelined transaction."""
+    steps = list(program.steps)
+    first = sum(step.call in SET_UPS for step in steps)
+    for key in sorted({step.keys for step in steps if step.call in WRITES}):
+        is_early = stream.chance(WEIGHTS.early_subscription_percent, 100)
+        steps.insert(first if is_early else stream.between(first, len(steps)), Step(0, SUBSCRIBE, key))
+    return Program(tuple(steps), program.pessimistic).without(())
 
 
 @functools.cache

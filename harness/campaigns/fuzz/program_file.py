@@ -9,7 +9,7 @@ import msgspec
 
 from quorumquake.harness.config.toml_file import read_text
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
-from quorumquake.harness.core.steps import ENDS, KEYS, MODES_OF_CALL, MOST_TXNS, SET_UPS, Program, Step
+from quorumquake.harness.core.steps import ENDS, KEYS, MODES_OF_CALL, MOST_TXNS, SET_UPS, SUBSCRIBE, Program, Step
 from quorumquake.harness.core.text import count, either
 
 _MOST_STEPS: Final = 200  # more than are ever drawn
@@ -84,6 +84,8 @@ def _why_misplaced(program: Program) -> str:
         return f"transaction {step.txn} must end first"
     if any(each.txn == step.txn and each.call in ENDS for each in earlier):
         return f"transaction {step.txn} has ended"
+    if {SUBSCRIBE, "pipelined"} <= program.kinds:
+        return "TiCDC does not support pipelined transactions, so their programs cannot subscribe"
     if step.mode == "pipelined":
         return "a pipelined transaction is optimistic, and neither locks nor scans"
     return f"transaction {step.txn} must be listed in `pessimistic`"

@@ -10,14 +10,14 @@ from functools import partial
 from typing import Final
 
 from quorumquake.checkers.store.programs import STUCK, Violation, judge
-from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges
+from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges, with_subscriptions
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.campaigns.fuzz.tally import Form, FuzzTally
 from quorumquake.harness.campaigns.loop import Counted, Limits, Source, carry_out
 from quorumquake.harness.campaigns.workers import ThisThread, Worker
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.steps import ORDERS, Program, Trace
+from quorumquake.harness.core.steps import ORDERS, SUBSCRIBE, Program, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.reports.fuzz_result import FuzzFinding
 
@@ -75,6 +75,9 @@ class FuzzSearch(Source[list[Trace | None]]):
         if tally.given.get("extremes"):
             stream = Streams(tally.seed)("edges", tally.drawn)
             programs = [with_edges(each, stream, tally.result.left_out) for each in programs]
+        if tally.given.get("change-feed"):
+            stream = Streams(tally.seed)("subscriptions", tally.drawn)
+            programs = [with_subscriptions(each, stream) for each in programs]
         return partial(self.run_with_faults or self.run, programs)
 
     def record(self, place: int, outcome: list[Trace | None], worker: Worker) -> Counted:
@@ -133,6 +136,7 @@ class FuzzSearch(Source[list[Trace | None]]):
         for trace in done:
             result.judged += trace.outcomes[-1].status == "ok"
             steps.update(kind for _, step, out in trace.rows()[:-1] if out.status == "ok" for kind in step.kinds)
+            result.subscriptions += sum(step.call == SUBSCRIBE for step in trace.program.steps)
             if trace.program.kinds.isdisjoint(ORDERS):
                 self.tally.seconds.append(round(trace.outcomes[-1].ended / 1e9, 3))
         result.steps = dict(sorted(steps.items()))

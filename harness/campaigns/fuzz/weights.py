@@ -41,7 +41,9 @@ class FuzzWeights(NamedTuple):
     history_percent: int = 20
     histories: range = range(1, 4)
     # The chance of each sort of argument of --extremes. Half of the programs have none, because they cost time.
-    edge_percent: int = 12
+    edge_percent: int = 10
+    # The chance that --change-feed follows a written key from the first step. A later scan meets open locks.
+    early_subscription_percent: int = 60
 
     # An optimistic transaction mostly writes, because its locks send nothing before the commit.
     optimistic_calls: tuple[str, ...] = weighted({WRITES: 4, "read": 3, "lock": 1})

@@ -175,9 +175,9 @@ def draw_recipe(tally: RoundsTally, number: int, nemeses: Sequence[str], guide: 
 
 
 def _draw_programs(stream: Stream, given: Mapping[str, Any], nemeses: Sequence[str]) -> Recipe:
-    """Draw a round of ``fuzz``. Half of them have faults, and then quick elections."""
+    """Draw a round of ``fuzz``. Half of them have the feed; half have faults, and then quick elections."""
     seed = stream.below(2**32)
-    options = draw_limits(stream, given)
+    options = draw_limits(stream, given) | {"change-feed": stream.chance(1, 2)}
     fitting = [name for name in nemeses if name in FOR_PROGRAMS]
     if not fitting or stream.chance(1, 2):
         return Recipe(PROGRAMS, seed, options=options)

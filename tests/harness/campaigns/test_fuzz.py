@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.harness.campaigns.fuzz.calls import left_out
-from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges
+from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges, with_subscriptions
 from quorumquake.harness.campaigns.fuzz.search import REPETITIONS, SHRINK_S, FuzzSearch
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
@@ -57,7 +57,7 @@ def test_the_user_can_vouch_for_a_nightly_but_not_for_an_old_release():
 
 def test_a_cluster_of_others_is_not_changed_or_read_beyond_our_prefix():
     risky = {"repeat", "split", "merge", "change-leader", "open-scan", "open-reverse-scan", "read-committed-follower"}
-    assert left_out(["9.0.0"], own_cluster=False).keys() == {*risky, *EDGES}
+    assert left_out(["9.0.0"], own_cluster=False).keys() == {*risky, *EDGES, "subscribe"}
     assert left_out(["9.0.0"], own_cluster=True) == {}
 
 
@@ -73,7 +73,7 @@ def test_a_seed_draws_the_same_programs_without_what_is_left_out():
 def test_every_kind_of_step_is_drawn_but_not_the_known_panic():
     programs = draw_programs(1, 200 * properties.SEEDS, ())
     stream = Streams(1)("edges")
-    programs = [with_edges(each, stream, ()) for each in programs]
+    programs = [with_subscriptions(with_edges(each, stream, ()), stream) for each in programs]
     assert {kind for program in programs for kind in program.kinds} == KINDS
     fatal = {("fair-lock", "undone"), ("repeat", "lock"), ("repeat", "prewrite")}
     for program in programs:

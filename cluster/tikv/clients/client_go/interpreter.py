@@ -10,7 +10,7 @@ import textwrap
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -157,7 +157,7 @@ def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bo
     imports = sorted({line for _, block, _ in parts for line in block.splitlines() if line})
     outcomes = "".join(
         f'\t\t{{Status: "{out.status}", Began: {out.began}, Ended: {out.ended}, StartTS: {out.start_ts}, TS: {out.ts}, '
-        f"Stuck: {json.dumps(out.stuck)}, Values: [][2]string{_literal(out.values)}}},\n"
+        f"Stuck: {json.dumps(out.stuck)}, Values: [][2]string{_literal(out.values)}{_streams_field(out)}}},\n"
         for out in trace.outcomes
     )
     steps = "".join(
@@ -179,5 +179,11 @@ def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bo
     )
 
 
-def _literal(value: str | Sequence[Sequence[str]]) -> str:
-    return json.dumps(value) if isinstance(value, str) else "{" + ", ".join(map(_literal, value)) + "}"
+def _streams_field(outcome: StepOutcome) -> str:
+    events = ([msgspec.structs.astuple(event) for event in stream.events] for stream in outcome.streams)
+    streams = ", ".join(f"{{Events: []FeedEvent{_literal(each)}}}" for each in events)
+    return f", Streams: []FeedStream{{{streams}}}" if streams else ""
+
+
+def _literal(value: Any) -> str:
+    return json.dumps(value) if isinstance(value, str | int) else "{" + ", ".join(map(_literal, value)) + "}"

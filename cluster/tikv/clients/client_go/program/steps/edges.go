@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/tikv/client-go/v2/tikvrpc"
 )
 
 // The steps that give all calls of a program extreme arguments (EDGES in harness/core/steps.py).
@@ -15,6 +17,8 @@ const (
 	longValues = "long-values"
 	manyKeys   = "many-keys"
 	noWait     = "no-wait"
+	deadlines  = "short-deadlines"
+	fallback   = "low-max-commit-ts"
 )
 
 const keyPadding = 3_400 // with the prefix and TiKV's encoding, a key stays below the 4 KB that old releases allow
@@ -26,7 +30,7 @@ var valueSizes = []int{256, 255, 17_000}
 var extraKeys = []int{300, 30}
 
 func isEdge(step Step) bool {
-	return slices.Contains([]string{longKeys, nestedKeys, longValues, manyKeys, noWait}, step.Call)
+	return slices.Contains([]string{longKeys, nestedKeys, longValues, manyKeys, noWait, deadlines, fallback}, step.Call)
 }
 
 func (p Program) has(edge string) bool { return slices.Contains(p.Steps, Step{Call: edge}) }
@@ -72,4 +76,24 @@ func (r *run) moreKeys(txn int) (keys [][]byte) {
 		}
 	}
 	return keys
+}
+
+// sharpener returns a function that changes the arguments which client-go itself chooses for a transaction.
+func (r *run) sharpener(txn int) func(*tikvrpc.Request, RequestInfo) {
+	// Only one request gets a deadline: after each that passes, client-go waits longer, until it seems stuck.
+	hurried := []string{"decision", "prewrite", "lock", "read"}[txn%4]
+	isHurried := r.program.has(deadlines)
+	return func(req *tikvrpc.Request, info RequestInfo) {
+		if req.MaxExecutionDurationMs == 1 { // client-go uses the same request for the next attempt
+			req.MaxExecutionDurationMs = 0
+		}
+		if isHurried && info.Name == hurried {
+			req.MaxExecutionDurationMs = 1
+			isHurried = false
+		}
+		// As if the store of c had seen a much later read: it alone falls back to a commit in two phases.
+		if r.program.has(fallback) && req.Type == tikvrpc.CmdPrewrite && info.hasAll(r.keys("c")) {
+			req.Prewrite().MaxCommitTs = info.StartTS
+		}
+	}
 }

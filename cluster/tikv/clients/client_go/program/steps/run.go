@@ -44,20 +44,21 @@ func (p Program) withClosing() []Step {
 
 // Outcome is what a step has returned.
 type Outcome struct {
-	Status    string      `json:"status"` // ok, fail or info
-	Error     string      `json:"error,omitempty"`
-	Began     int64       `json:"began"` // in nanoseconds since the program began
-	Ended     int64       `json:"ended"`
-	StartTS   uint64      `json:"start_ts,omitempty"`
-	TS        uint64      `json:"ts,omitempty"`     // of the snapshot, the lock or the commit
-	Values    [][2]string `json:"values,omitempty"` // keys and values; "" is absent
-	Locked    string      `json:"locked,omitempty"`
-	Repeated  bool        `json:"repeated,omitempty"`  // client-go sent a request again, because its answer was lost
-	Unasked   string      `json:"unasked,omitempty"`   // the keys of a scan whose regions client-go never asked
-	Committed bool        `json:"committed,omitempty"` // the requests of a failed commit may have committed it
-	Stuck     bool        `json:"stuck,omitempty"`     // the call stayed open with nothing to wait for
-	Exchanges []Exchange  `json:"exchanges,omitempty"` // of the whole program, if Repeated, Committed or Stuck is set
-	Held      []HeldLock  `json:"held,omitempty"`      // when a commit had succeeded
+	Status    string       `json:"status"` // ok, fail or info
+	Error     string       `json:"error,omitempty"`
+	Began     int64        `json:"began"` // in nanoseconds since the program began
+	Ended     int64        `json:"ended"`
+	StartTS   uint64       `json:"start_ts,omitempty"`
+	TS        uint64       `json:"ts,omitempty"`     // of the snapshot, the lock or the commit
+	Values    [][2]string  `json:"values,omitempty"` // keys and values; "" is absent
+	Locked    string       `json:"locked,omitempty"`
+	Repeated  bool         `json:"repeated,omitempty"`  // client-go sent a request again, because its answer was lost
+	Unasked   string       `json:"unasked,omitempty"`   // the keys of a scan whose regions client-go never asked
+	Committed bool         `json:"committed,omitempty"` // the requests of a failed commit may have committed it
+	Stuck     bool         `json:"stuck,omitempty"`     // the call stayed open with nothing to wait for
+	Exchanges []Exchange   `json:"exchanges,omitempty"` // of the whole program, if Repeated, Committed or Stuck is set
+	Held      []HeldLock   `json:"held,omitempty"`      // when a commit had succeeded
+	Streams   []FeedStream `json:"streams,omitempty"`   // of a subscription
 }
 
 // Interpreter carries out one program after the other, each on fresh keys.
@@ -100,6 +101,9 @@ type run struct {
 	pending  sync.WaitGroup
 	mu       sync.Mutex // guards outcomes and earlier
 	earlier  uint64     // the timestamp of the last snapshot outside of a transaction
+	prepared uint64     // a timestamp between the initial values and the first step
+
+	subscriptions []*subscription
 }
 
 // key returns a key as TiKV has it. The keys of a later program lie closer to the border of the two regions, so a scan
@@ -126,6 +130,7 @@ func (in *Interpreter) Run(program Program) ([]Outcome, error) {
 	r.outcomes = make([]Outcome, len(program.Steps)+1)
 	exchanges := newExchangeLog(r.keys(allKeys))
 	r.wire.log.Store(exchanges)
+	defer r.unsubscribe()
 	if err := r.prepare(); err != nil {
 		return nil, err
 	}
@@ -144,6 +149,7 @@ func (in *Interpreter) Run(program Program) ([]Outcome, error) {
 	if outcomes := r.awaitCalls(); outcomes != nil {
 		return exchanges.attachTo(outcomes), nil
 	}
+	r.awaitFeed(r.outcomes[closing].TS)
 	return exchanges.attachTo(r.outcomes), nil
 }
 
@@ -167,6 +173,7 @@ func (r *run) prepare() (err error) {
 		}
 	}
 	r.earlier, err = r.client.GetTimestamp(context.Background())
+	r.prepared = r.earlier
 	return err
 }
 
@@ -198,6 +205,10 @@ func (r *run) start(i int, step Step) <-chan struct{} {
 	}
 	if slices.Contains([]string{"split", "merge", "change-leader"}, step.Call) {
 		timed(func() error { return r.order(step) })()
+		return r.after(nil, func() {})
+	}
+	if step.Call == "subscribe" {
+		timed(func() error { r.subscribe(i, step.Keys[0]); return nil })()
 		return r.after(nil, func() {})
 	}
 	if isHistory(step) || isEdge(step) {
@@ -249,6 +260,7 @@ func (r *run) txn(number int) *txn {
 			isPessimistic: slices.Contains(r.program.Pessimistic, number),
 			isPipelined:   slices.Contains(r.program.Steps, Step{Txn: number, Call: "commit", Mode: "pipelined"}),
 		}
+		r.txns[number].faults.sharpen = r.sharpener(number)
 	}
 	return r.txns[number]
 }

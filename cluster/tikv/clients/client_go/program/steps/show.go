@@ -47,6 +47,9 @@ func Show(program Program, ownCluster bool, found []Outcome, wrong []int) {
 			}
 			call := step.Call + " " + step.Keys + " " + step.Mode
 			fmt.Printf("%s %2d  T%d  %-30s %-4s %q ts=%d %s\n", mark, i+1, step.Txn, call, out.Status, out.Values, out.TS, out.Error)
+			for _, row := range feedRows(out) {
+				fmt.Println("          ", row)
+			}
 		}
 		if shows {
 			fmt.Println("The finding has shown, in the steps with !.")
@@ -75,9 +78,20 @@ func alike(steps []Step, one, other []Outcome, wrong []int) bool {
 				return false
 			}
 		}
+		if slices.Contains(wrong, i+1) && !slices.Equal(feedRows(one[i]), feedRows(other[i])) {
+			return false
+		}
 		if one[i].Status != other[i].Status || one[i].Stuck != other[i].Stuck || !slices.Equal(one[i].Values, other[i].Values) {
 			return false
 		}
 	}
 	return true
+}
+
+func feedRows(out Outcome) (all []string) {
+	for _, stream := range out.Streams {
+		rows, _ := stream.summary()
+		all = append(all, rows...)
+	}
+	return all
 }

@@ -48,7 +48,8 @@ type faults struct {
 	lost     int
 	sent     int
 	accepted []sentRequest
-	unsent   *unsentRequest // nil until the transaction is abandoned
+	unsent   *unsentRequest                      // nil until the transaction is abandoned
+	sharpen  func(*tikvrpc.Request, RequestInfo) // if set, it gives a request extreme arguments
 }
 
 func newFaults() *faults { return &faults{released: make(chan struct{})} }
@@ -119,6 +120,9 @@ func (f *faults) apply(req *tikvrpc.Request, info RequestInfo) (held <-chan stru
 		ms = 1 // 0 would mean that the lock is gone
 	}
 	ShortenLocks(req, ms)
+	if f.sharpen != nil {
+		f.sharpen(req, info)
+	}
 	if find("hold") >= 0 {
 		held = f.released
 	}
