@@ -527,6 +527,7 @@ class DockerCluster(TikvCluster):
         await self.servers.exits.look()  # an exit can be explained only while its container exists
         await self._keep_log(node)
         await self.servers[node].alone(partial(host.renew, self.layout.joining_command(node)))
+        self.servers.exits.note_replacement(node)
         await host.write_file(CONFIG, self.setup.config("pd"))
         await self._furnish(node)
 

@@ -140,6 +140,11 @@ class ExitFinder:
         if failing := self.failing.pop(node, None):
             failing.restarted = self._last_start.get(node, failing.time)
 
+    def note_replacement(self, node: str) -> None:
+        """Take note that a dead server has lost its files, so that its next start does not pass for a recovery."""
+        for each in self._exits:
+            each.replaced |= each.node == node and each.restarted is None
+
     def given_up(self) -> set[str]:
         """Return the names of the servers that are due for a restart after a crash, a failed start or a disk error.
 

@@ -123,6 +123,7 @@ class DamagedStores:
         async with disk.unhindered():
             await disk.call(disk.files.wipe)
             await self._furnish(node)
+        self._servers.exits.note_replacement(node)
         self._victim = None
         self._servers.in_doubt.add(node)
         return Evidence(verified=True, measured={NOTICED: cut(noticed) or False, "store": "replaced"})

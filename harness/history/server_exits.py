@@ -79,6 +79,7 @@ class ServerExit(msgspec.Struct):
             then starts it again. 0: it had served before it ended.
         last_attempt: when the last of these starts began, like ``time``; None if that is not known.
         out_of_memory: whether the kernel killed it for lack of memory, without a panic before.
+        replaced: whether the harness deleted its files before the start at ``restarted``.
     """
 
     time: int
@@ -90,6 +91,7 @@ class ServerExit(msgspec.Struct):
     failed_starts: int = 0
     last_attempt: int | None = None
     out_of_memory: bool = False
+    replaced: bool = False
 
     @staticmethod
     def unwatched(time: int, lines: list[str]) -> ServerExit:
@@ -208,6 +210,8 @@ class ServerExit(msgspec.Struct):
         if self.restarted is None:
             return " and was down until the end"
         when = f" at {self.restarted / SECOND:.1f} s" if self.restarted >= 0 else ""
+        if self.replaced:
+            return f"; an empty server took its place{when}"
         return f"; it started{when}" if self.failed_starts else f"; it was started again{when}"
 
 

@@ -196,6 +196,17 @@ def test_the_failed_starts_of_pd_are_one_entry_that_keeps_the_damage():
     assert watch.given_up() == {"pd1"}
 
 
+def test_the_start_of_a_replacement_is_no_recovery_of_the_old_server():
+    mended, replaced = watched(MANIFEST), watched(MANIFEST)
+    replaced.note_replacement("pd1")
+    mended.note_replacement("pd2")
+    for watch in (mended, replaced):
+        watch.note_service("pd1")
+    mended.note_replacement("pd1")
+    assert mended.found(0)[0].describe_end() == "; it started at 0.0 s"
+    assert replaced.found(0)[0].describe_end() == "; an empty server took its place at 0.0 s"
+
+
 @pytest.mark.parametrize(("line", "again"), [(FULL, {"pd1"}), (HANGS, {"pd1"}), (ROUTINE, set())])
 def test_a_server_that_ended_because_of_its_disk_is_started_again(line, again):
     assert watched(line).given_up() == again
