@@ -190,17 +190,21 @@ class FuzzSession:
             return traces
         probed = ProbedCluster(lambda: self.cluster.pd_addresses, self._access)
         confirmed = await confirm_lost_locks(traces, self._run_and_record, probed)
+        self._record([each for each in confirmed.values() if each.is_calm])  # their first lines lack the proof
         return [confirmed.get(at, trace) for at, trace in enumerate(traces)]
 
     async def _run_and_record(self, programs: Sequence[Program]) -> list[Trace | None]:
         traces = await self._watched.run(programs, self._must_stop)
         self._result.failure = self._result.failure or self._watched.failure
+        self._record(traces)
+        return traces
+
+    def _record(self, traces: Sequence[Trace | None]) -> None:
         try:
             with (self._folder / TRACES).open("ab") as file:
                 file.write(msgspec.json.Encoder().encode_lines([trace for trace in traces if trace]))
         except OSError as error:
             self._result.failure = f"cannot record the programs: {error.strerror}"
-        return traces
 
     async def _shrink_crash(self, crash: ServerExit) -> None:
         """Add a finding with the program that causes a crash, or else a warning."""
