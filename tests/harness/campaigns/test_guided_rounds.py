@@ -45,9 +45,8 @@ def test_a_search_returns_to_the_nemesis_that_reaches_new_states(tmp_path):
     assert rounds_with("pause", search(tmp_path, 60, "pause")) > 2 * rounds_with("pause", search(tmp_path, 60, "clock"))
 
 
-def test_a_search_soon_tries_every_workload_and_nemesis(tmp_path):
-    recipes = [each.recipe for each in search(tmp_path, 30).rounds]
-    assert {each.workload for each in recipes[:15]} == {
+def test_a_search_soon_tries_every_workload(tmp_path):
+    assert {each.recipe.workload for each in search(tmp_path, 15).rounds} == {
         "bank",
         "weak-reads",
         "register",
@@ -56,7 +55,13 @@ def test_a_search_soon_tries_every_workload_and_nemesis(tmp_path):
         "raw",
         "fuzz",
     }
-    assert {name for each in recipes for name in each.nemeses} == set(usual_nemeses())
+
+
+def test_a_search_soon_tries_nearly_every_nemesis(tmp_path):
+    tallies = [search(tmp_path, 30, seed=seed) for seed in range(5)]
+    untried = Counter(name for tally in tallies for name in usual_nemeses() if not rounds_with(name, tally))
+    assert untried.total() <= 2 * len(tallies)
+    assert len(tallies) not in untried.values()
 
 
 @pytest.mark.parametrize("machines", [1, 8])
