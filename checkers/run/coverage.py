@@ -33,6 +33,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_notes import count_request_faults
 
 LEAST_PER_S: Final = 2  # successful operations in the main phase, on average
+TOO_FEW_IN_MAIN: Final = "successful operations in the main phase"  # part of the reason for that unknown verdict
 MOST_INFO: Final = 0.2  # share of operations with an unknown outcome, which can hide anything
 _FIRST_LOOK: Final = 200  # operations; most runs have an overlap among these
 
@@ -163,11 +164,11 @@ class Coverage:
         least_main = max(self._main, int(length_ns) * LEAST_PER_S // SECOND) if self._main else 0
         share = round(shown.info / shown.operations, 6) if shown.operations else 0.0
         proofs = FaultProofs(injected, self._faults, self._optional, self._named)
-        reasons = [
-            f"{count} successful operations in the {phase} phase, at least {least} required"
-            for phase, count, least in (("main", main, least_main), ("final", final, self._final))
-            if count < least
-        ]
+        reasons = []
+        if main < least_main:
+            reasons.append(f"{main} {TOO_FEW_IN_MAIN}, at least {least_main} required")
+        if final < self._final:
+            reasons.append(f"{final} successful operations in the final phase, at least {self._final} required")
         if shown.unfinished:
             reasons.append(shown.unfinished)
         reasons += proofs.missing()

@@ -23,6 +23,7 @@ BANK: Final = "bank"
 RAW: Final = "raw"
 WEAK_READS: Final = "weak-reads"
 SMALL_LIMITS: Final = "small-limits"
+API_VERSION: Final = "api-version"
 # The workloads with transactions whose checkers judge every read. The bank sees the most kinds of harm.
 WORKLOADS: Final = by_weight({"bank": 4, "register": 2, "scans": 2, "append": 1})
 _LONG_TICK_MS: Final = 1000
@@ -48,6 +49,7 @@ OF_WORKLOADS: Final[Mapping[str, Choices]] = {
     },
     RAW: {"keys": (8, 8, 100), "batch": (4, 100), "arguments": ("plain", "extreme")},
 }
+_LIGHT: Final = {"replicas": 3, "change-feed": False, "accounts": 20}  # the values that give the stores least work
 _LIMITS_AT_ONCE: Final = (0, 1, 2, 3, 3)  # many together would leave few operations
 
 # Most of TiKV's bugs were in splits, merges and snapshots, and needed a late message as well.
@@ -85,6 +87,11 @@ def draw_options(
     of_workload = {name: [each for each in values if each not in lacking] for name, values in of_workload.items()}
     workload_options = draw_values(stream, of_workload, parent.workload_options if parent else {})
     return options, workload_options
+
+
+def lightened(drawn: Mapping[str, Any]) -> dict[str, Any]:
+    """Return drawn options with the values that leave a slow cluster the most operations."""
+    return {name: _LIGHT.get(name, value) for name, value in drawn.items()}
 
 
 def draw_limits(stream: Stream, given: Mapping[str, Any], parent: Recipe | None = None) -> dict[str, Any]:
@@ -136,7 +143,7 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
     if traits.has_transactions:
         choices |= OF_TRANSACTIONS
     if workload == RAW and given.keys().isdisjoint((*CLIENT, "kv-config")) and not _lacks_keyspaces(given):
-        choices["api-version"] = (1, 2)
+        choices[API_VERSION] = (1, 2)
     if given.get("commit") == "pipelined":  # it decides how transactions lock, and TiCDC does not support it
         choices.pop("locks", None)
         choices.pop("change-feed", None)

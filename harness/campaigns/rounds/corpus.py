@@ -12,6 +12,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.campaigns.rounds.guide import starvation_of
 from quorumquake.harness.campaigns.rounds.tally import Round
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.run_folder import RunFolder, read_json
@@ -55,7 +56,10 @@ class Corpus:
         """Write what a guide needs of the rounds of the search in the folder ``search``."""
         if not rounds:
             return
-        kept = [msgspec.structs.replace(each, findings=[], known=[], settings=[], folder="") for each in rounds]
+        kept = [
+            msgspec.structs.replace(each, findings=starvation_of(each), known=[], settings=[], folder="")
+            for each in rounds
+        ]
         try:
             RunFolder.write_json(self._file_of(search), _File(kept))
         except EnvironmentFailure as error:

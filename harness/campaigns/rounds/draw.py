@@ -16,6 +16,7 @@ from quorumquake.cluster.api.raft import QUICK_TICK_MS
 from quorumquake.harness.campaigns.fuzz.faults import FOR_PROGRAMS
 from quorumquake.harness.campaigns.rounds import focus, outages
 from quorumquake.harness.campaigns.rounds.choices import (
+    API_VERSION,
     BANK,
     LEADING,
     OF_CLUSTERS,
@@ -25,6 +26,7 @@ from quorumquake.harness.campaigns.rounds.choices import (
     draw_nemeses,
     draw_options,
     draw_values,
+    lightened,
     nemeses_for,
     open_options,
     possible_workloads,
@@ -198,6 +200,7 @@ def _draw_guided(
     chosen = parent.workload if parent else stream.choice(workloads)
     fitting = nemeses_for(chosen, nemeses, given.get("nemesis", ()) if tally.workload else ())
     leading = stream.choice(LEADING)  # for all candidates: they deserve their share also when their states are common
+    missing_version, is_starved = guide.missing_version(chosen), guide.starves(chosen)
 
     def draw_candidate() -> Recipe:
         seed = stream.below(2**32)
@@ -208,6 +211,10 @@ def _draw_guided(
             else:
                 drawn = parent.nemeses
         options, workload_options = draw_options(stream, chosen, given, lacking, parent)
+        if missing_version and API_VERSION in options:
+            options[API_VERSION] = missing_version
+        if is_starved:
+            options, workload_options = lightened(options), lightened(workload_options)
         return Recipe(chosen, seed, drawn, options | draw_limits(stream, given, parent), workload_options)
 
     return max((draw_candidate() for _ in range(_CANDIDATES)), key=guide.promise)

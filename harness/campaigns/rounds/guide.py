@@ -15,13 +15,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.rounds.choices import OF_CLUSTERS, SMALL_LIMITS
+from quorumquake.checkers.run.coverage import TOO_FEW_IN_MAIN
+from quorumquake.harness.campaigns.rounds.choices import API_VERSION, OF_CLUSTERS, SMALL_LIMITS
 from quorumquake.harness.campaigns.rounds.states import OF_LOG
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round
+from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.rng import Stream
 
 _WORTH: Final = {1: 9, 2: 2, 3: 1}  # of a rare state, by the number of rounds that have reached it
 _LOG_WEIGHT: Final = 10  # a new place in the log predicts new code best; one event can move dozens of metrics
+_STARVED_SHARE: Final = 0.05  # of the rounds of a workload may have too few operations
 _FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round
 
 
@@ -39,6 +42,11 @@ def new_states(rounds: Iterable[Round]) -> list[set[str]]:
         added.append(states_of(each) - seen)
         seen |= added[-1]
     return added
+
+
+def starvation_of(ended: Round) -> list[Finding]:
+    """Return the findings which say that a round had too few operations."""
+    return [finding for finding in ended.findings if TOO_FEW_IN_MAIN in finding.summary]
 
 
 class Guide:
@@ -60,9 +68,23 @@ class Guide:
         return [state for state in states if self._reached_by[state] <= max(_WORTH)]
 
     def untried(self, workloads: Sequence[str]) -> list[str]:
-        """Return those of the workloads that no round has had."""
+        """Return those of the workloads that no round has had, or else those that have had only one API version."""
         tried = {each.recipe.workload for each in self._rounds}
-        return [name for name in workloads if name not in tried]
+        new = [name for name in workloads if name not in tried]
+        return new or [name for name in workloads if self.missing_version(name)]
+
+    def missing_version(self, workload: str) -> int | None:
+        """Return the other API version if all rounds of a workload drew the same. Each has its own code in TiKV."""
+        drawn = {each.recipe.options.get(API_VERSION) for each in self._rounds if each.recipe.workload == workload}
+        if drawn == {1}:
+            return 2
+        return 1 if drawn == {2} else None
+
+    def starves(self, workload: str) -> bool:
+        """Return whether too many rounds of a workload had too few operations for a verdict."""
+        rounds = [each for each in self._rounds if each.recipe.workload == workload]
+        starved = sum(bool(starvation_of(each)) for each in rounds)
+        return starved > _STARVED_SHARE * len(rounds)
 
     def promise(self, recipe: Recipe) -> float:
         """Return the mean worth of the rounds that had a recipe's nemeses and options.

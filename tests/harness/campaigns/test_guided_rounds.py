@@ -57,6 +57,39 @@ def test_a_search_soon_tries_every_workload(tmp_path):
     }
 
 
+@pytest.mark.parametrize("seed", range(4))
+def test_a_search_soon_tries_raw_with_both_api_versions(tmp_path, seed):
+    raw = [each.recipe for each in search(tmp_path, 18, seed=seed).rounds if each.recipe.workload == "raw"]
+    assert {each.options["api-version"] for each in raw[:2]} == {1, 2}
+
+
+def test_a_search_that_cannot_draw_the_missing_api_version_goes_on(tmp_path):
+    tally = RoundsTally(1, None, {"kv-config": "own.toml"}, nemeses=("kill",))
+    tally.rounds.append(Round(1, Recipe("raw", 1, options={"api-version": 1}), ExitCode.VALID))
+    later = [each.recipe for each in search(tmp_path, 24, tally=tally).rounds[1:]]
+    assert 1 <= sum(each.workload == "raw" for each in later) <= 4
+    assert not any("api-version" in each.options for each in later)
+
+
+@pytest.mark.parametrize(
+    ("workload", "reason", "valid", "is_light"),
+    [
+        ("bank", "coverage: 99 successful operations in the main phase, at least 180 required", 18, True),
+        ("bank", "coverage: 99 successful operations in the main phase, at least 180 required", 19, False),
+        ("scans", "coverage: 99 successful operations in the main phase, at least 180 required", 0, False),
+        ("bank", "no fault of the round was verified", 0, False),
+    ],
+)
+def test_a_workload_gets_light_rounds_while_it_starves_too_often(tmp_path, workload, reason, valid, is_light):
+    tally = RoundsTally(1, "bank", {}, nemeses=("kill",))
+    unknown = Round(1, Recipe(workload, 1), ExitCode.UNKNOWN, [Finding("unknown", "coverage", reason)])
+    Corpus(tmp_path).save(Path("yesterday"), [unknown])
+    tally.rounds += [Round(2, Recipe("bank", 1), ExitCode.VALID)] * valid
+    drawn = [draw_next(tally, corpus=Corpus(tmp_path).rounds) for _ in range(10)]
+    loads = {(r.options["replicas"], r.options["change-feed"], r.workload_options["accounts"]) for r in drawn}
+    assert (loads == {(3, False, 20)}) == is_light
+
+
 def test_a_search_soon_tries_nearly_every_nemesis(tmp_path):
     tallies = [search(tmp_path, 30, seed=seed) for seed in range(5)]
     untried = Counter(name for tally in tallies for name in usual_nemeses() if not rounds_with(name, tally))
