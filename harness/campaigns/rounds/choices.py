@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
 from quorumquake.harness.campaigns.rounds.focus import Choices
 from quorumquake.harness.campaigns.rounds.tally import Recipe
@@ -89,9 +91,15 @@ def draw_options(
     return options, workload_options
 
 
-def lightened(drawn: Mapping[str, Any]) -> dict[str, Any]:
-    """Return drawn options with the values that leave a slow cluster the most operations."""
-    return {name: _LIGHT.get(name, value) for name, value in drawn.items()}
+def lightened(recipe: Recipe) -> Recipe:
+    """Return a recipe that leaves a slow cluster more operations. It has no fault on top of both leading ones."""
+    leading = tuple(name for name in recipe.nemeses if name in (RAFT, CHURN))
+    return replace(
+        recipe,
+        nemeses=leading if len(leading) > 1 else recipe.nemeses,
+        options={name: _LIGHT.get(name, value) for name, value in recipe.options.items()},
+        workload_options={name: _LIGHT.get(name, value) for name, value in recipe.workload_options.items()},
+    )
 
 
 def draw_limits(stream: Stream, given: Mapping[str, Any], parent: Recipe | None = None) -> dict[str, Any]:

@@ -213,9 +213,8 @@ def _draw_guided(
         options, workload_options = draw_options(stream, chosen, given, lacking, parent)
         if missing_version and API_VERSION in options:
             options[API_VERSION] = missing_version
-        if is_starved:
-            options, workload_options = lightened(options), lightened(workload_options)
-        return Recipe(chosen, seed, drawn, options | draw_limits(stream, given, parent), workload_options)
+        recipe = Recipe(chosen, seed, drawn, options | draw_limits(stream, given, parent), workload_options)
+        return lightened(recipe) if is_starved else recipe
 
     return max((draw_candidate() for _ in range(_CANDIDATES)), key=guide.promise)
 

@@ -81,13 +81,15 @@ def test_a_search_that_cannot_draw_the_missing_api_version_goes_on(tmp_path):
     ],
 )
 def test_a_workload_gets_light_rounds_while_it_starves_too_often(tmp_path, workload, reason, valid, is_light):
-    tally = RoundsTally(1, "bank", {}, nemeses=("kill",))
+    tally = RoundsTally(1, "bank", {}, nemeses=("kill", "raft", "churn"))
     unknown = Round(1, Recipe(workload, 1), ExitCode.UNKNOWN, [Finding("unknown", "coverage", reason)])
     Corpus(tmp_path).save(Path("yesterday"), [unknown])
     tally.rounds += [Round(2, Recipe("bank", 1), ExitCode.VALID)] * valid
     drawn = [draw_next(tally, corpus=Corpus(tmp_path).rounds) for _ in range(10)]
     loads = {(r.options["replicas"], r.options["change-feed"], r.workload_options["accounts"]) for r in drawn}
     assert (loads == {(3, False, 20)}) == is_light
+    assert any(len(each.nemeses) == 3 for each in drawn) != is_light
+    assert {name for each in drawn for name in each.nemeses} == set(tally.nemeses)
 
 
 def test_a_search_soon_tries_nearly_every_nemesis(tmp_path):
