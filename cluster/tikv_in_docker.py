@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import shutil
 import socket
-import tempfile
-import time
 from collections.abc import AsyncIterator, Coroutine, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
@@ -25,7 +22,6 @@ from quorumquake.cluster.api import (
     SET_FAILPOINTS,
     Capability,
     CombinedFaults,
-    Evidence,
     Node,
     OnStep,
     ignore_step,
@@ -41,6 +37,7 @@ from quorumquake.cluster.hosts.docker.events import find_events
 from quorumquake.cluster.hosts.docker.helper import try_commands
 from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec
 from quorumquake.cluster.hosts.docker.images import ensure_images, image_id, run_once
+from quorumquake.cluster.hosts.docker.logs import ContainerLogs
 from quorumquake.cluster.hosts.docker.memory_plan import MemoryPlan
 from quorumquake.cluster.hosts.docker.objects import (
     FoundCluster,
@@ -50,7 +47,7 @@ from quorumquake.cluster.hosts.docker.objects import (
     new_name,
     remove_cluster,
 )
-from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER, lock_cluster, own_identity, temporary_folder
+from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER, lock_cluster, own_identity
 from quorumquake.cluster.hosts.host import STOP_S, Host, MachineLimits
 from quorumquake.cluster.hosts.threads import ServerThreads, why_no_slow_threads
 from quorumquake.cluster.linux.delays import Delays
@@ -65,8 +62,8 @@ from quorumquake.cluster.tikv.handovers import Handovers
 from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec, replicas_of
 from quorumquake.cluster.tikv.leases import why_no_drift
 from quorumquake.cluster.tikv.live_settings import StoreSettings, why_no_live_settings
+from quorumquake.cluster.tikv.membership import StoreMembership
 from quorumquake.cluster.tikv.outages import TikvOutages
-from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
 from quorumquake.cluster.tikv.raft_relay import RaftRelay
 from quorumquake.cluster.tikv.stop_timeout import stop_timeout_s
@@ -128,6 +125,7 @@ class DockerCluster(TikvCluster):
         self.memory = MemoryPlan(engine, layout.name, PROGRAMS["tikv"], wish, shares_machine=shares_machine)
         self._stop_s = STOP_S if next_release else stop_timeout_s(layout.options)
         self.hosts = {node.name: self._host(node, layout.image(node.role)) for node in layout.nodes}
+        self._logs = ContainerLogs(self.hosts, self._remote)
         events = self._remote.find_events if self._remote else partial(find_events, engine, layout.name)
         trial = partial(try_commands if shares_machine else remote.try_commands, engine)
         super().__init__(list(self.hosts.values()), client, events, trial)
@@ -143,21 +141,20 @@ class DockerCluster(TikvCluster):
             self.clocks.traceable = self._traceable
         self.delays = Delays(self.networks, self.reachable)
         self.zoned: ZonedCluster | None = None
-        self.failpoints = StoreFailpoints(self.servers, self._read_log)
+        self.failpoints = StoreFailpoints(self.servers, self._logs.read)
         self.needs_failpoints = False
         self.relay = RaftRelay()
         self.needs_relay = False
         self.keeps_drift = False
         self.set_up_for(RunNeeds())
         self._outages = TikvOutages(self, self._renew_member)
-        # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
-        own = (self.clocks, self.disks, self.failpoints, Handovers(self.api, self.servers.name_at), _Membership(self))
-        damaged = self.disks and DamagedStores(self, self.disks.of, self._read_log, self._furnish)
+        handovers = Handovers(self.api, self.servers.name_at)
+        own = (self.clocks, self.disks, self.failpoints, handovers, StoreMembership(self))
+        damaged = self.disks and DamagedStores(self, self.disks.of, self._logs.read, self._furnish)
         inside = (self._threads, StoreSettings(self.servers), damaged)
+        # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
         self.faults = CombinedFaults(self.delays, *self.faults.parts, *own, *inside, self.relay, self._outages)
         self.upgrades = NodeUpgrades(self, next_release, self._replace) if next_release else None
-        self._logs_since = time.time()
-        self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
         self._lock: socket.socket | remote.RemoteLock | None = None
         self._runner: asyncio.Runner | None = None  # within ``postpone_stop``
         self._created = False  # whether this object created it: another cluster with the same name must not be removed
@@ -362,7 +359,7 @@ class DockerCluster(TikvCluster):
                 raise EnvironmentFailure(f"{'; '.join(residue)}; {hint}")
         else:
             await self._create(on_step)
-        self._logs_since = time.time()
+        self._logs.begin()
         if self._needs.outages:
             split_keys = [*split_keys, *self._outages.idle_keys.values()]
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
@@ -510,7 +507,7 @@ class DockerCluster(TikvCluster):
         """Kill a server and remove its containers; keep its log."""
         await self.servers[node].order("kill")
         self.relay.forget_store(node)
-        await self._keep_log(node)
+        await self._logs.keep(node)
         await self.hosts[node].remove()
         del self.hosts[node], self.servers[node]
         rest = tuple(spec for spec in self.layout.nodes if spec.name != node)
@@ -518,26 +515,18 @@ class DockerCluster(TikvCluster):
 
     async def _replace(self, node: str, image: str) -> None:
         """Replace the container of a stopped server by one of this image; keep its log and its files."""
-        await self._keep_log(node)
+        await self._logs.keep(node)
         await self.servers[node].alone(partial(self.hosts[node].replace, image))
 
     async def _renew_member(self, node: str) -> None:
         """Give a dead member of PD a new container without data, in which it will join the others; keep its log."""
         host = self.hosts[node]
         await self.servers.exits.look()  # an exit can be explained only while its container exists
-        await self._keep_log(node)
+        await self._logs.keep(node)
         await self.servers[node].alone(partial(host.renew, self.layout.joining_command(node)))
         self.servers.exits.note_replacement(node)
         await host.write_file(CONFIG, self.setup.config("pd"))
         await self._furnish(node)
-
-    async def _read_log(self, node: str, since_ns: int) -> bytes:
-        return await self.hosts[node].read_log(since_ns + (self._remote.ahead_ns if self._remote else 0))
-
-    async def _keep_log(self, node: str) -> None:
-        """Keep the log of a container that is about to be removed."""
-        self._old_logs = self._old_logs or temporary_folder()
-        await self.hosts[node].save_log(Path(self._old_logs.name) / f"{node}.log", 0)
 
     async def save_logs(self, folder: Path, *, whole: bool = False) -> None:
         """Write ``NODE.log`` for each node since ``start``, and for each store that has left. Skips missing logs.
@@ -546,17 +535,7 @@ class DockerCluster(TikvCluster):
 
         After an upgrade, a file begins with the log of the old server.
         """
-        await asyncio.to_thread(self._prepare_logs, folder)
-        since = 0 if whole else self._logs_since + (self._remote.ahead_ns / 1e9 if self._remote else 0)
-        jobs = (host.save_log(folder / f"{host.name}.log", since) for host in self.hosts.values())
-        await asyncio.gather(*jobs, return_exceptions=True)
-
-    def _prepare_logs(self, folder: Path) -> None:
-        folder.mkdir(parents=True, exist_ok=True)
-        for node in list(self.hosts):
-            (folder / f"{node}.log").unlink(missing_ok=True)
-        if self._old_logs is not None:
-            shutil.copytree(self._old_logs.name, folder, dirs_exist_ok=True)
+        await self._logs.save(folder, whole=whole)
 
     def describe(self) -> dict[str, Any]:
         """Images, versions and addresses, for the report."""
@@ -574,34 +553,6 @@ class DockerCluster(TikvCluster):
             "engine": self._engine.version + ("" if self.shares_machine else " (remote)"),
             **self.facts,
         }
-
-
-class _Membership:
-    """Adds stores to a cluster in Docker, and removes them. Implements ``cluster.api.Membership``."""
-
-    def __init__(self, cluster: DockerCluster) -> None:
-        self._cluster = cluster
-
-    async def add_store(self, node: str) -> Evidence:
-        """Create and start a store, and wait until it has a replica; return whether it got one in time."""
-        cluster = self._cluster
-        if node not in cluster.hosts:
-            await cluster.add_host(node)
-        await cluster.servers[node].order("start")
-        evidence = await wait_for_store(cluster.api, cluster.servers[node].host_port)
-        if cluster.zoned:
-            await cluster.zoned.admit(node)
-        return evidence
-
-    async def remove_store(self, node: str) -> Evidence:
-        """Move all replicas off a store and remove it, if it exists; return whether it is gone."""
-        cluster = self._cluster
-        if node not in cluster.hosts:
-            return Evidence(verified=True, measured={"state": "gone"})
-        evidence = await drain_store(cluster.api, cluster.servers[node].host_port)
-        if evidence.verified:
-            await cluster.remove_host(node)
-        return evidence
 
 
 def layout_of(found: FoundCluster) -> ClusterLayout | None:

@@ -228,7 +228,7 @@ def test_a_store_that_joins_is_not_older_than_all_others(monkeypatch, tags, expe
 
     monkeypatch.setattr(DockerHost, "create", nothing)
     monkeypatch.setattr(Server, "order", nothing)
-    monkeypatch.setattr(tikv_in_docker, "wait_for_store", nothing)
+    monkeypatch.setattr("quorumquake.cluster.tikv.membership.wait_for_store", nothing)
     cluster = tikv_in_docker.DockerCluster(None, ClusterLayout.of("fake", replace(OPTIONS, kv=2)), "existing")
     for name, tag in zip(("kv1", "kv2"), tags, strict=True):
         cluster.hosts[name].image = f"kv:{tag}"
