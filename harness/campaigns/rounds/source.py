@@ -58,6 +58,7 @@ class Rounds(Source[RoundResult]):
         self._drawn = 0
         self._running: dict[int, Round] = {}  # as they are planned, by their places in the loop
         self._failed_starts: Counter[Worker] = Counter()
+        self._add_failpoints()  # a resumed search knows its build already
 
     def draw(self, worker: Worker) -> Callable[[], RoundResult]:
         """Draw and announce the next round."""
@@ -120,7 +121,11 @@ class Rounds(Source[RoundResult]):
             if kept.data.exists() and (reason := why_no_data(ended.findings, anomaly_groups(earlier))):
                 keep_no_data(kept, reason)  # another machine has found the same meanwhile
         self._announce_end(ended)
-        if ended.has_failpoints and "nemesis" not in self._tally.given and FAILPOINTS not in self._tally.nemeses:
+        self._add_failpoints()
+
+    def _add_failpoints(self) -> None:
+        has_failpoints = any(each.has_failpoints for each in self._tally.rounds)
+        if has_failpoints and "nemesis" not in self._tally.given and FAILPOINTS not in self._tally.nemeses:
             self._tally.nemeses += (FAILPOINTS,)
             say(f"this build of TiKV has failpoints, so the search also draws {FAILPOINTS}")
 

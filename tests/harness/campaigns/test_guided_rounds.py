@@ -158,6 +158,10 @@ def test_a_search_finds_out_that_its_build_has_failpoints(tmp_path, has, given, 
     carry_out(Rounds(tmp_path, tally, None, ()), [Scripted(answer)], Limits(4))
     assert bool(rounds_with("failpoints", tally)) == draws
 
+    tally.nemeses = ("kill",)  # --resume surveys the machines again
+    Rounds(tmp_path, tally, None, ())
+    assert ("failpoints" in tally.nemeses) == draws
+
 
 def test_a_tally_stops_storing_a_common_state(tmp_path):
     tally = search(tmp_path, 12)
