@@ -5,7 +5,9 @@ import json
 import sys
 from pathlib import Path
 
+import msgspec
 import pytest
+from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.fuzz import command, crashes, search, session, watched
 from quorumquake.harness.core.errors import ExitCode
@@ -109,3 +111,14 @@ def test_an_interruption_keeps_the_program_that_has_crashed():
     finding = crashes.shrink_crash(PANIC, PROGRAMS[1:], lambda each: ran.append(each) or [PANIC], lambda: bool(ran))
     assert ran == [finding.trace.program] == [PROGRAMS[1]]
     assert finding.partly_shrunk
+
+
+def test_the_record_has_the_proof_of_calm(clusters, monkeypatch, tmp_path):
+    async def confirm(traces, *_):
+        return {0: replace(traces[0], is_calm=True), 1: traces[1]}
+
+    monkeypatch.setattr(session, "confirm_lost_locks", confirm)
+    (tmp_path / "program.json").write_bytes(msgspec.json.encode(PROGRAMS[0]))
+    result = command.run_fuzz(tmp_path / "program.json", {"concurrency": 1})
+    lines = Path(result.folder, "programs.jsonl").read_text().splitlines()
+    assert [json.loads(line).get("is_calm", False) for line in lines] == [False] * search.REPETITIONS + [True]
