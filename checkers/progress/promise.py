@@ -70,6 +70,7 @@ class Circumstances:
         leaders = {*attempt.leaders, *(each.leader for each in states)} - {""}
         if any(each.merges_into for each in states):  # it waits for the target, which any of its stores may lead
             leaders.update(voters)
+        quiet = set(self._faults.gone) - _acting_leaders(attempt)
         healthy = [node for node in voters if self._is_healthy(node)]
         if attempt.kind != "timestamps":
             healthy = [node for node in healthy if self._is_healthy(self._pd) and self._are_linked(node, self._pd)]
@@ -78,7 +79,7 @@ class Circumstances:
                 if (
                     all(2 * len({*nodes} & {*each}) > len(each) for each in attempt.voters)
                     and all(self._are_linked(a, b) for a, b in itertools.combinations(nodes, 2))
-                    and all(leader in nodes or self._is_lost_to(nodes, leader) for leader in leaders)
+                    and all(leader in nodes or self._is_cut_off(leader, nodes) for leader in leaders - quiet)
                     and (attempt.kind not in _NEED_HEALTHY_LEADER or attempt.node in nodes)
                     and (attempt.kind != "replica" or self._can_follow(attempt.name, attempt.node))
                 ):
@@ -93,8 +94,20 @@ class Circumstances:
     def _can_follow(self, node: str, leader: str) -> bool:
         return self._is_healthy(node) and self._are_linked(node, leader)
 
-    def _is_lost_to(self, nodes: Collection[str], leader: str) -> bool:
-        return leader in self._faults.gone or not any(self._are_linked(leader, node) for node in nodes)
+    def _is_cut_off(self, leader: str, nodes: Collection[str]) -> bool:
+        return not any(self._are_linked(leader, node) for node in nodes)
+
+
+def _acting_leaders(attempt: Attempt) -> set[str]:
+    """Return the stores whose Raft thread says that it leads the region in the newest term.
+
+    If other threads write its log, such a store sends heartbeats even while its disk hangs. So nobody has to campaign.
+    """
+    if attempt.kind == "timestamps":  # a member of PD answers from memory, even if its Raft thread hangs
+        return set()
+    states = _states_of(attempt)
+    newest = max((each.term for each in states.values()), default=0)
+    return {node for node, each in states.items() if each.role == "leader" and each.term == newest}
 
 
 def _states_of(attempt: Attempt) -> dict[str, ReplicaState]:

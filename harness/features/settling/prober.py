@@ -58,6 +58,7 @@ class Prober:
         self._pd = ""  # the member that gave the last timestamp
         self._ts = 0
         self._lag_ns = 0
+        self._hanging: set[str] = set()  # the servers whose disk hangs, and which still answer
         self._resolved: dict[int, tuple[str, int]] = {}  # each region's last resolved timestamp, with its store
 
     async def forget_requests(self) -> None:
@@ -91,6 +92,7 @@ class Prober:
         self._router.silent = {*nodes} - answers_ms.keys()
         lag_ms = max(self._lag_ns, sync_ns) // MILLISECOND
         sweep = Sweep(start, self.clock.now(), lag_ms, answers_ms, self._conditions(), attempts)
+        self._hanging = set() if sweep.conditions.excuses else answers_ms.keys() & sweep.conditions.gone
         self.record.add(sweep)
         self.stalls.add(sweep)
         return attempts
@@ -151,13 +153,28 @@ class Prober:
 
     async def _probe(self, route: Route, probe_region: ProbeRegion) -> list[Attempt]:
         """Probe a region, and add the states of its replicas to the failures whose bound has passed."""
-        attempts = await probe_region(route)
+        if route.leader in self._hanging:
+            attempts = await self._probe_with_leader_state(route, probe_region)
+        else:
+            attempts = await probe_region(route)
         overdue = {each.subject for each in attempts if each.error and self.stalls.is_overdue(each.subject)}
         if not overdue:
             return attempts
         states = await self.replicas(route)
         replicas = {store: each.error if isinstance(each, Answer) else each for store, each in states.items()}
         return [replace(each, replicas=replicas) if each.subject in overdue else each for each in attempts]
+
+    async def _probe_with_leader_state(self, route: Route, probe_region: ProbeRegion) -> list[Attempt]:
+        """Add the leader's state to each failure, because the bound starts only when that leader falls silent."""
+        asked = asyncio.create_task(self.probes.replica(route, route.leader))
+        try:
+            attempts = await probe_region(route)
+            if any(each.error for each in attempts) and isinstance(state := await asked, ReplicaState):
+                return [replace(each, replicas={route.leader: state}) if each.error else each for each in attempts]
+            return attempts
+        finally:
+            asked.cancel()
+            await asyncio.gather(asked, return_exceptions=True)
 
     # Single probes.
 

@@ -56,11 +56,18 @@ def saying(**changes):
     return replace(STUCK, replicas=dict.fromkeys(STORES, replace(STATE, **changes)))
 
 
+def led_in(term, **changes):
+    return replace(STUCK, replicas=STUCK.replicas | {"kv1": replace(STATE, role="leader", term=term)}, **changes)
+
+
 CASES = {
     "no fault": (sweep(STUCK), False),
     "dead leader": (sweep(STUCK, gone=("kv1",), slow=("kv1",)), False),
     "leader cut off in one direction": (sweep(STUCK, cuts=(("kv2", "kv1"), ("kv3", "kv1"))), False),
     "leader keeps one follower": (sweep(STUCK, cuts=(("kv2", "kv1"),)), False),
+    "leader goes on leading on a hanging disk": (sweep(led_in(7), gone=("kv1",)), True),
+    "deposed leader on a hanging disk": (sweep(led_in(6), gone=("kv1",)), False),
+    "PD's leader on a hanging disk": (sweep(led_in(7, kind="timestamps"), gone=("kv1",)), False),
     "slow follower": (sweep(STUCK, weak=("kv3",)), False),
     "dead member of PD": (sweep(STUCK, gone=("pd2",)), False),
     "slow leader": (sweep(STUCK, weak=("kv1",)), True),
