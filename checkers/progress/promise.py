@@ -101,7 +101,8 @@ class Circumstances:
 def _acting_leaders(attempt: Attempt) -> set[str]:
     """Return the stores whose Raft thread says that it leads the region in the newest term.
 
-    If other threads write its log, such a store sends heartbeats even while its disk hangs. So nobody has to campaign.
+    A hanging disk may block only the threads that write the Raft log. The leader then keeps sending heartbeats,
+    so its followers start no election.
     """
     if attempt.kind == "timestamps":  # a member of PD answers from memory, even if its Raft thread hangs
         return set()

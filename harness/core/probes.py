@@ -70,8 +70,8 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
         voters: the sets of which each must have a majority; two while the members change. Empty if the
             probe itself was at fault.
         epoch: that of the region, as PD knows it.
-        replicas: once the bound has passed, each store's replica, or why there is none. Before that, only a leader
-            that answers although its disk hangs.
+        replicas: once the bound has passed, each store's replica, or why there is none. Earlier attempts have
+            only the leader's state, and only while its disk hangs.
         failures: of a library, when its last failed operations on the key began.
     """
 
