@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.shipped.catalogue import shipped_findings
 from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.checkers.store.programs import CRASH, STUCK, Violation, judge
 from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.steps import (
     ABSENT,
     READS,

@@ -13,10 +13,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.register.raw import DENIED_SWAP, FOUND, READS
-from quorumquake.checkers.shipped.catalogue import ShippedFinding, shipped_findings
 from quorumquake.harness.core.known import Recognition, contains
 from quorumquake.harness.core.op import ATTEMPTS, CLIENT_SAID, COMMIT_DEADLINE_US, FAIL, OK, Op, transactions_in
 from quorumquake.harness.core.rules import FORGOTTEN_LOCK
+from quorumquake.harness.core.shipped import ShippedFinding, shipped_findings
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of

@@ -13,7 +13,6 @@ from pathlib import Path
 import click
 
 from quorumquake.checkers.anomalies import GROUPS
-from quorumquake.checkers.shipped.catalogue import shipped_findings
 from quorumquake.checkers.shipped.programs import PROVABLE
 from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
@@ -24,6 +23,7 @@ from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.option_table import Group
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.known import link_label
+from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.nemesis.registry import CONNECTION_CUT, NEMESES
 from quorumquake.workloads.parts.registry import WORKLOADS, summary
 

@@ -8,9 +8,9 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.checkers.shipped.catalogue import shipped_findings
 from quorumquake.checkers.shipped.programs import PROVABLE, recognise_program
 from quorumquake.checkers.store.programs import CRASH, Violation, judge
+from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.steps import Exchange, Program, Step, Trace
 
 

@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.checkers.shipped.catalogue import shipped_findings
 from quorumquake.harness.campaigns.folders import drafted_entries, open_anomalies, write_search_report
 from quorumquake.harness.campaigns.rounds.draw import draw_next, usual_nemeses
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, plan_round, round_spec, summarise_run
@@ -13,6 +12,7 @@ from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.clusters import without_engine

@@ -10,13 +10,13 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.checkers.shipped.catalogue import shipped_findings
 from quorumquake.harness.check.merge import Merger
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
+from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.history import History

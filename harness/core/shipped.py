@@ -1,4 +1,4 @@
-"""Reads the list of shipped findings, and decides by the tested versions whether a match is a known bug."""
+"""The shipped findings, and the releases that have each. Checkers and clusters both need to know them."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from quorumquake.harness.core.text import listed
 Component = Literal["TiKV", "PD", "client-go", "client-rust", "PostgreSQL"]
 
 PAGE: Final = "docs/findings.md"
+_LIST: Final = Path(__file__).parents[2] / "checkers" / "shipped" / "findings.toml"
 # A release, a preview, or the pseudo-version of a Go module, which has the time of its commit.
 _VERSION: Final = re.compile(r"v?(\d+)\.(\d+)(?:\.(\d+))?(?:-(?:(?:.+\.)?(\d{14})-[0-9a-f]{12}|.+))?")
 
@@ -45,11 +46,12 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         title: the bug in a few words.
         component: the program that has the bug.
         section: the anchor of its section in docs/findings.md.
-        seen: the versions of the component on which we saw it.
+        seen: the versions of the component on which we saw it; none if we have only read of it.
         command: what shows it, as Markdown.
         servers: for a client library, the versions of TiKV with which we saw it.
         report: the address of the upstream report; empty if we found none.
         remark: what the table says about other reports, as Markdown.
+        since: the first release that has it; empty if the oldest one that we support has it, or if we do not know.
         fixed_in: the first version with the fix in each line of releases that has got it.
         symptom: how it shows in a run; None if no run can show it, or only in a way that many bugs share.
     """
@@ -63,6 +65,7 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     servers: tuple[str, ...] = ()
     report: str = ""
     remark: str = "none found"
+    since: str = ""
     fixed_in: tuple[str, ...] = ()
     symptom: Symptom | None = None
 
@@ -70,6 +73,18 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def versions(self) -> str:
         """The versions on which we saw it, as a phrase without the name of the component."""
         return listed(self.seen) + (f", with {listed(self.servers)}" if self.servers else "")
+
+    def affects(self, version: str) -> bool:
+        """Return whether a version of the component, or the tag of an image, certainly has the bug."""
+        return _parsed(version) is not None and self.is_expected_in(version)
+
+    def is_expected_in(self, version: str) -> bool:
+        """Return whether the bug is no news in a version. If it has no fix, that holds for ``nightly`` too."""
+        return not self._came_after(version) and (not self.fixed_in or _lacks_fix(version, self.fixed_in))
+
+    def _came_after(self, version: str) -> bool:
+        tested, first = _parsed(version), _parsed(self.since)
+        return tested is not None and first is not None and _numbers(tested) < _numbers(first)
 
     def resemblance(self) -> Recognition:
         """Return the label of an anomaly that has only the symptom of this finding."""
@@ -88,13 +103,13 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 @cache
 def shipped_findings() -> Mapping[str, ShippedFinding]:
     """Return the shipped findings by their ids, in the order of the manual."""
-    content = tomllib.loads(Path(__file__).with_name("findings.toml").read_text(encoding="utf-8"))
+    content = tomllib.loads(_LIST.read_text(encoding="utf-8"))
     return {each.id: each for each in msgspec.convert(content["finding"], list[ShippedFinding])}
 
 
 def _lacks_fix(version: str, fixed_in: Sequence[str]) -> bool:
     """Return whether a version is certainly older than the fix in its line of releases, or else than the newest fix."""
-    tested = _VERSION.fullmatch(version.partition("+")[0])
+    tested = _parsed(version)
     if tested is None:
         return False
     fixes = [found for found in map(_VERSION.fullmatch, fixed_in) if found]
@@ -103,6 +118,10 @@ def _lacks_fix(version: str, fixed_in: Sequence[str]) -> bool:
         return tested[4] < fix[4]
     # Many nightly builds share a version, such as 9.0.0-beta.2. So a preview of the fixed release may have the fix.
     return _numbers(tested) < _numbers(fix)
+
+
+def _parsed(version: str) -> re.Match[str] | None:
+    return _VERSION.fullmatch(version.partition("+")[0])
 
 
 def _numbers(version: re.Match[str]) -> tuple[int, ...]:
