@@ -12,18 +12,19 @@ from quorumquake.cluster.api.inside_stores import SettingValue
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.tikv.access import PLAIN
 from quorumquake.cluster.tikv.layout import KV_STATUS_PORT
-from quorumquake.cluster.tikv.releases import is_older, release_name
+from quorumquake.cluster.tikv.releases import LIVE_SETTINGS_SINCE, is_older, release_name
 from quorumquake.cluster.tikv.settings import value_at
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.text import printable
 
 _ANSWER_S: Final = 10.0
-_SINCE: Final = (7, 5, 0)  # an older store writes each change into its file, so that a restart would not undo it
 
 
 def why_no_live_settings(version: str) -> str:
     """Return why the settings of a TiKV with this version or tag must not change; empty if they may."""
-    return f"changes of settings need TiKV {release_name(_SINCE)} or newer" if is_older(version, _SINCE) else ""
+    if not is_older(version, LIVE_SETTINGS_SINCE):
+        return ""
+    return f"changes of settings need TiKV {release_name(LIVE_SETTINGS_SINCE)} or newer"
 
 
 class StoreSettings:

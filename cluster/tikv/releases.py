@@ -1,4 +1,8 @@
-"""What the releases of TiKV can do. A request is no way to find out: an old store may end, or never answer."""
+"""The settings, calls and failpoints that the harness uses, each with the first release of TiKV that has it.
+
+A request is no way to find out: an old store may ignore it, end, or never answer. Before you add a name, look it up in
+the sources at the tag of each release from ``OLDEST`` on. ``checkers/shipped/findings.toml`` has the known bugs.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +13,7 @@ from typing import Any, Final
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 Release = tuple[int, int, int]
+Firsts = tuple[Release, ...]  # the first release in each line that got a backport, and then the first one of all others
 
 NUMBERS: Final = re.compile(r"v?(\d+)\.(\d+)\.(\d+)(?:-(.+))?")
 OLDEST: Final[Release] = (7, 5, 0)  # that we support: we have compared our code with its sources
@@ -23,19 +28,179 @@ MODES_SINCE: Final[Mapping[str, Release]] = {
     "pipelined": (8, 0, 0),
 }
 FAIR_LOCKS_SINCE: Final[Release] = (7, 1, 0)  # the first release with long-term support that has them
-# The failpoints of ``nemesis.failpoint_faults`` that came after ``OLDEST``.
-FAILPOINTS_SINCE: Final[Mapping[str, Release]] = {
-    "apply_snapshot_finished": (8, 5, 3),
-    "propose_readindex_from_follower": (8, 5, 6),
-    "resolved_ts_after_handle_change_log": (8, 5, 6),
-    "region_apply_snap_before_write": (9, 0, 0),
+KEYSPACES_SINCE: Final[Release] = (7, 1, 0)  # API version 2 needs them in PD
+LIVE_SETTINGS_SINCE: Final[Release] = (7, 5, 0)  # an older store writes each change into its file
+# For the steps of ``fuzz``: a release that has the call, as have all later ones.
+CALLS_SINCE: Final[Mapping[str, Release]] = {
+    **MODES_SINCE,
+    "read-committed-follower": MODES_SINCE["follower"],
+    "lock-if-exists": (6, 5, 0),
+    "fair-lock": FAIR_LOCKS_SINCE,
+    "pipelined": (8, 1, 0),
+    "shared-lock": (8, 5, 6),
 }
+
+# The settings that came after ``OLDEST``. A store ignores one that it lacks.
+SETTINGS_SINCE: Final[Mapping[str, Firsts]] = {
+    "gc.num-threads": ((7, 5, 1),),
+    "pessimistic-txn.in-memory-instance-size-limit": ((8, 4, 0),),
+    "pessimistic-txn.in-memory-peer-size-limit": ((8, 4, 0),),
+    "raftstore.disk-hang-timeout": ((8, 5, 7),),
+    "raftstore.max-apply-unpersisted-log-limit": ((8, 1, 0),),
+    "server.graceful-shutdown-timeout": ((8, 5, 5),),
+    "server.inspect-network-interval": ((8, 5, 5),),
+    "server.snap-min-ingest-size": ((7, 5, 7), (8, 1, 2), (8, 4, 0)),
+}
+UNPERSISTED_ON_SINCE: Final[Release] = (8, 2, 0)  # before it, max-apply-unpersisted-log-limit is 0 by default
+# Older releases have these settings too, but read them only when they start.
+_CHANGEABLE_SINCE: Final[Mapping[str, Firsts]] = {
+    "readpool.unified.max-tasks-per-worker": ((7, 6, 0),),
+    "storage.flow-control.l0-files-threshold": ((7, 5, 7), (8, 4, 0)),
+    "storage.flow-control.memtables-threshold": ((7, 5, 7), (8, 4, 0)),
+}
+# The failpoints that came after ``OLDEST``. A store accepts any name.
+FAILPOINTS_SINCE: Final[Mapping[str, Firsts]] = {
+    "apply_snapshot_finished": ((7, 5, 7), (8, 5, 3)),
+    "propose_readindex_from_follower": ((8, 5, 6),),
+    "resolved_ts_after_handle_change_log": ((8, 5, 6),),
+    "region_apply_snap_before_write": ((9, 0, 0),),
+}
+# This preview is older than the later patches of 8.5, although its number is higher.
+_EARLY_PREVIEW: Final = "9.0.0-beta.1"
+_NOT_IN_EARLY_PREVIEW: Final = (
+    "raftstore.disk-hang-timeout",
+    "server.graceful-shutdown-timeout",
+    "server.inspect-network-interval",
+    "resolved_ts_after_handle_change_log",
+    "region_apply_snap_before_write",
+)
+
+# Every release from ``OLDEST`` on has the following: the settings of TiKV and of PD by their tables, and failpoints.
+_OLD_SETTINGS: Final = {
+    "": "memory-usage-limit",
+    "cdc": "incremental-scan-speed-limit min-ts-interval old-value-cache-memory-quota sink-memory-quota",
+    "coprocessor": "enable-region-bucket region-bucket-size region-max-size region-split-size",
+    "gc": "batch-keys enable-compaction-filter max-write-bytes-per-sec ratio-threshold",
+    "log": "level",
+    "log.file": "filename max-size",
+    "pessimistic-txn": "in-memory pipelined wait-for-lock-timeout wake-up-delay-duration",
+    "quota": "foreground-cpu-time foreground-read-bandwidth foreground-write-bandwidth max-delay-duration",
+    "raft-engine": "enable enable-log-recycle memory-limit purge-threshold target-file-size",
+    "raftdb": "max-background-jobs max-open-files",
+    "raftstore": """
+        abnormal-leader-missing-duration apply-max-batch-size apply-pool-size apply-yield-write-size cmd-batch
+        hibernate-regions inspect-interval lock-cf-compact-bytes-threshold lock-cf-compact-interval
+        max-entry-cache-warmup-duration max-leader-missing-duration max-peer-down-duration merge-check-tick-interval
+        merge-max-log-gap messages-per-tick pd-heartbeat-tick-interval pd-store-heartbeat-tick-interval
+        peer-stale-state-check-interval raft-base-tick-interval raft-election-timeout-ticks raft-entry-cache-life-time
+        raft-heartbeat-ticks raft-log-gc-count-limit raft-log-gc-size-limit raft-log-gc-threshold
+        raft-log-gc-tick-interval raft-max-inflight-msgs raft-max-size-per-msg raft-store-max-leader-lease
+        raft-write-size-limit region-split-check-diff report-region-buckets-tick-interval snap-generator-pool-size
+        split-region-check-tick-interval store-io-pool-size store-max-batch-size store-pool-size
+    """,
+    "readpool.unified": "max-tasks-per-worker max-thread-count min-thread-count",
+    "resolved-ts": "advance-ts-interval memory-quota",
+    "rocksdb": """
+        create-if-missing max-background-flushes max-background-jobs max-manifest-file-size max-open-files
+        max-sub-compactions max-total-wal-size
+    """,
+    "rocksdb.defaultcf": """
+        compaction-guard-max-output-file-size compaction-guard-min-output-file-size level0-file-num-compaction-trigger
+        max-bytes-for-level-base max-write-buffer-number target-file-size-base write-buffer-size
+    """,
+    "rocksdb.defaultcf.titan": "min-blob-size min-gc-batch-size",
+    "rocksdb.lockcf": "max-write-buffer-number write-buffer-size",
+    "rocksdb.raftcf": "max-write-buffer-number write-buffer-size",
+    "rocksdb.titan": "enabled",
+    "rocksdb.writecf": """
+        compaction-guard-max-output-file-size compaction-guard-min-output-file-size disable-auto-compactions
+        level0-file-num-compaction-trigger max-bytes-for-level-base max-write-buffer-number target-file-size-base
+        write-buffer-size
+    """,
+    "server": """
+        background-thread-count concurrent-recv-snap-limit concurrent-send-snap-limit enable-request-batch
+        grpc-concurrency grpc-raft-conn-num raft-msg-max-batch-size snap-io-max-bytes-per-sec
+    """,
+    "split": "detect-times qps-threshold region-cpu-overload-threshold-ratio sample-num sample-threshold",
+    "storage": """
+        api-version enable-async-apply-prewrite enable-ttl reserve-raft-space reserve-space
+        scheduler-pending-write-threshold scheduler-worker-pool-size
+    """,
+    "storage.block-cache": "capacity",
+    "storage.flow-control": "enable l0-files-threshold memtables-threshold",
+    "storage.io-rate-limit": "max-bytes-per-sec",
+}
+_OLD_PD_SETTINGS: Final = {
+    "keyspace": "pre-alloc",
+    "log": "level",
+    "replication": "max-replicas",
+    "schedule": """
+        enable-joint-consensus hot-region-schedule-limit low-space-ratio max-store-down-time merge-schedule-limit
+        patrol-region-interval region-schedule-limit replica-schedule-limit
+    """,
+}
+_OLD_FAILPOINTS: Final = """
+    after_calculate_min_commit_ts after_pass_lease_check after_prewrite_one_key after_propose apply_after_prepare_merge
+    apply_before_commit_merge apply_before_prepare_merge apply_before_split apply_pending_snapshot
+    before-set-lock-in-memory before-storage-check-memory-locks before_nofity_apply_res change_peer_after_update_region
+    cm_after_read_key_check delay_update_max_ts destroy_peer invalidate_locks_before_transfer_leader
+    localreader_on_find_delegate on_apply_res on_apply_res_prepare_merge on_handle_apply on_schedule_merge
+    on_split_invalidate_locks point_getter_get raft_after_apply_snap raft_after_save raft_before_apply_snap
+    raft_before_applying_snap_finished raft_before_follower_send raft_before_save raft_between_save
+    raft_store_after_destroy_peer raftkv_async_write raftkv_async_write_finish region_apply_snap
+    resolved_ts_after_scanner_get_snapshot scheduler_async_snapshot_finish scheduler_async_write_finish
+    snapshot_enter_do_build txn_before_process_write
+"""
+
+
+def _dotted(tables: Mapping[str, str]) -> list[str]:
+    return [f"{table}.{name}".removeprefix(".") for table, names in tables.items() for name in names.split()]
+
+
+# All that we have looked up in the sources. The harness must not set or draw anything else.
+SETTINGS: Final = frozenset((*_dotted(_OLD_SETTINGS), *SETTINGS_SINCE))
+PD_SETTINGS: Final = frozenset(_dotted(_OLD_PD_SETTINGS))
+FAILPOINTS: Final = frozenset((*_OLD_FAILPOINTS.split(), *FAILPOINTS_SINCE))
+
+
+def release_of(version: str) -> Release | None:
+    """Return the numbers of a version, or of the tag of an image; None for a word such as ``nightly``."""
+    match = NUMBERS.fullmatch(version.partition("+")[0])
+    return (int(match[1]), int(match[2]), int(match[3])) if match else None
 
 
 def is_older(version: str, release: Release) -> bool:
     """Return whether a version, or the tag of an image, is certainly older than a release."""
-    match = NUMBERS.fullmatch(version.partition("+")[0])
-    return match is not None and tuple(map(int, match.group(1, 2, 3))) < release
+    return (release_of(version) or release) < release
+
+
+def lacks(version: str, name: str) -> bool:
+    """Return whether a TiKV of this version certainly lacks a setting or a failpoint."""
+    if version.removeprefix("v") == _EARLY_PREVIEW:
+        return name in _NOT_IN_EARLY_PREVIEW
+    return _is_before(version, SETTINGS_SINCE.get(name) or FAILPOINTS_SINCE.get(name, ()))
+
+
+def cannot_change(version: str, key: str) -> bool:
+    """Return whether a running TiKV of this version certainly takes no new value for a setting."""
+    return lacks(version, key) or _is_before(version, _CHANGEABLE_SINCE.get(key, ()))
+
+
+def _is_before(version: str, firsts: Firsts) -> bool:
+    if not firsts or (release := release_of(version)) is None:
+        return False
+    return release < next((first for first in firsts if first[:2] == release[:2]), firsts[-1])
+
+
+def has_call(version: str, kind: str) -> bool:
+    """Return whether a TiKV of this version certainly has one of ``CALLS_SINCE``."""
+    release, since = release_of(version), CALLS_SINCE[kind]
+    if release is None:
+        return False
+    if "-" not in version.partition("+")[0]:
+        return release >= since
+    # 9.0.0-beta.1 is older than 8.5.6, so a preview says nothing about a call that came in a patch release.
+    return release > since and since[2] == 0
 
 
 def release_name(release: Release) -> str:
@@ -43,13 +208,15 @@ def release_name(release: Release) -> str:
     return ".".join(map(str, release)).removesuffix(".0")
 
 
-def older_store(described: Mapping[str, Any], release: Release) -> str:
-    """Return a phrase with a store that is older than a release; empty if there is none.
-
-    ``described`` is ``Cluster.describe()``. Clusters in Docker and others list their stores in different ways.
-    """
+def versions_by_store(described: Mapping[str, Any]) -> Mapping[str, str]:
+    """Return the version of each store in ``Cluster.describe()``. Clusters list their stores in different ways."""
     stores = described.get("stores", {})
-    versions = stores if isinstance(stores, Mapping) else {each["address"]: each["version"] for each in stores}
+    return stores if isinstance(stores, Mapping) else {each["address"]: each["version"] for each in stores}
+
+
+def older_store(described: Mapping[str, Any], release: Release) -> str:
+    """Return a phrase with a store that is older than a release; empty if there is none."""
+    versions = versions_by_store(described)
     older = [f"the store {name} has version {each}" for name, each in versions.items() if is_older(each, release)]
     return older[0] if older else ""
 

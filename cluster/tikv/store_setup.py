@@ -16,9 +16,11 @@ from quorumquake.cluster.tikv import leases
 from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
 from quorumquake.cluster.tikv.layout import config_of, plain_settings, replicas_of, store_layers
 from quorumquake.cluster.tikv.outage_settings import SHORT_DOWN_TIME, STORE_DOWN_TIME, replacement_timers
+from quorumquake.cluster.tikv.release_notices import bug_notices, limit_notices, settings_against_bugs
+from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.timers import timers_of
-from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, draw_settings, refuses_titan, too_new_for
+from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, can_vary, draw_settings, refuses_titan
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
@@ -65,6 +67,7 @@ class RunNeeds(NamedTuple):
         raft_faults: single Raft messages will be lost or late.
         outages: a server will fail for minutes.
         lost_store: PD must replace the replicas of a store meanwhile.
+        later_version: the tag of a later release that will get the same settings; empty without an upgrade.
     """
 
     stale_reads: bool = False
@@ -75,6 +78,7 @@ class RunNeeds(NamedTuple):
     raft_faults: bool = False
     outages: bool = False
     lost_store: bool = False
+    later_version: str = ""
 
 
 class StoreSetup:
@@ -86,7 +90,8 @@ class StoreSetup:
         find_limits: measures the machine. It is called only for a user's file that lacks the keys in question.
 
     Attributes:
-        version: that of TiKV: at first the tag of its image, which need not be one.
+        version: that of TiKV: at first the tag of its image, which need not be one. Set it to what the program
+            says before you ask for a configuration.
     """
 
     def __init__(
@@ -168,7 +173,6 @@ class StoreSetup:
         if self._needs.seed is None:
             return []
         given = laid_over(self._given, {"storage": self._chosen.get("storage", {})})
-        unsafe = too_new_for(self.version)
         has_short_log = value_at(self._chosen, LOG_LIMIT) == SHORT_LOG
         drawn = draw_settings(
             self._needs.seed,
@@ -176,7 +180,7 @@ class StoreSetup:
             varies_log=has_short_log and self._needs.raft_faults,
             has_outages=self._needs.outages,
         )
-        return as_lines({key: each for key, each in drawn.items() if key not in unsafe})
+        return as_lines({key: each for key, each in drawn.items() if can_vary(self.version, key)})
 
     def added(self) -> list[str]:
         """Return the lines of TOML that are added to the user's file."""
@@ -188,13 +192,13 @@ class StoreSetup:
         for option, layer in store_layers(self._options).items():
             for key, value in each_setting(layer):
                 is_in_force = value_at(self._chosen, key) == value  # a later option may override it again
-                if is_in_force and (own := value_at(self._given, key, value)) != value:
+                if is_in_force and not lacks(self.version, key) and (own := value_at(self._given, key, value)) != value:
                     change = f"{key} = {toml_value(value)} instead of {toml_value(own)}"
                     found.setdefault(option, []).append(change)
         return found
 
     def notes(self) -> list[str]:
-        """Return messages for the user on settings that were added, overridden or not varied, and on risky ones."""
+        """Return messages for the user on settings that were added or overridden, and on ignored or risky ones."""
         file = self._options.kv_config or "the settings of the stores"
         notes = [
             f"added to {file}, because {why}: {', '.join(as_lines(each))}" for why, each in self._additions.items()
@@ -209,11 +213,15 @@ class StoreSetup:
             notes += self._notes_on_lost_store()
         if isinstance(self._given_for_pd, UsageError):
             notes.append(f"warning: PD gets its paths, addresses and logs unchecked, because {self._given_for_pd}")
-        if self._needs.seed is not None and (unsafe := too_new_for(self.version)):
-            notes.append(f"not varied, because of a known panic in TiKV {self.version}: {', '.join(unsafe)}")
+        notes += [f"warning: {each}" for each in self.release_warnings()]
         if replicas_of(self._options) == 1 and self._needs.store_faults:
             notes.append(f"warning: {ONE_REPLICA}")
         return notes
+
+    def release_warnings(self) -> list[str]:
+        """Return sentences on the limits that this version ignores, and on a known bug that the user's file allows."""
+        bugs = bug_notices(self.version, self._chosen) if self._options.kv_config else []
+        return [*limit_notices(self.version, self._options.small_limits), *bugs]
 
     def _notes_on_lost_store(self) -> list[str]:
         options = self._options
@@ -233,22 +241,24 @@ class StoreSetup:
             "overridden_settings": by_options + by_rules["tikv"],
             "overridden_pd_settings": by_rules["pd"],
             "varied_settings": self.varied(),
+            "release_warnings": self.release_warnings(),
         }
         return {name: lines for name, lines in found.items() if lines}
 
     def _lacks(self, key: str) -> bool:
         return value_at(self._chosen, key) is None
 
-    @functools.cached_property
+    @property
     def _additions(self) -> dict[str, dict[str, Any]]:
         """The settings that the run needs and the user's TiKV configuration lacks, grouped by the reason."""
         found: dict[str, dict[str, Any]] = {}
-        if self._needs.churn and self._lacks(_SMALLEST_INGESTED):
+        last = self._needs.later_version or self.version
+        if self._needs.churn and self._lacks(_SMALLEST_INGESTED) and not lacks(last, _SMALLEST_INGESTED):
             found["small snapshots would not be ingested as files"] = {_SMALLEST_INGESTED: "0KB"}
         if self._needs.lost_store:  # they depend on each other, so they also replace the user's values
             found["PD must replace a store's replicas within one outage"] = replacement_timers(self._chosen)
         if not self._options.kv_config:
-            return found
+            return found | (settings_against_bugs(self.version) or settings_against_bugs(last))
         found |= self._for_open_files() | self._for_free_space()
         if value_at(self._chosen, "storage.api-version") == 2 and self._lacks("storage.enable-ttl"):
             found["API version 2 requires it"] = {"storage.enable-ttl": True}

@@ -1,7 +1,7 @@
 """The settings of TiKV that ``--vary-settings`` draws from the seed.
 
 Each value keeps TiKV's promises, and is valid beside all the others. Nothing here concerns syncing, leases or
-elections. A release that lacks a key ignores it.
+elections. A run leaves out the keys that its release lacks.
 """
 
 from __future__ import annotations
@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from quorumquake.cluster.tikv.releases import Release, is_older
+from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.settings import Table, value_at
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.shipped import shipped_findings
 
 # Stored runs draw their settings again from their seeds, so do not change the values of a key.
 CHOICES: Final[Mapping[str, tuple[bool | int | str, ...]]] = {
@@ -45,8 +46,9 @@ _OF_THE_LOG: Final = {LOG_LIMIT: (SHORT_LOG, SHORT_LOG, LONG_LOG), "raftstore.me
 HANG_TIMEOUT: Final = "raftstore.disk-hang-timeout"
 NEVER_ENDS: Final = "0s"
 ENDS_SOON: Final = "30s"
-# Before v8.5.2, a leader that is deposed can panic with this setting (tikv#17868). In v8.1 it is off by default.
-SAFE_SINCE: Final[Mapping[str, Release]] = {"raftstore.max-apply-unpersisted-log-limit": (8, 5, 2)}
+# In some releases, a leader that is deposed can panic unless this setting is 0 (tikv#17868).
+UNPERSISTED_LIMIT: Final = "raftstore.max-apply-unpersisted-log-limit"
+UNPERSISTED_BUG: Final = "unpersisted-apply-panic"
 
 
 def draw_settings(seed: int, given: Table, *, varies_log: bool = False, has_outages: bool = False) -> dict[str, Any]:
@@ -70,6 +72,11 @@ def refuses_titan(settings: Table) -> bool:
     return bool(has_ttl) or value_at(settings, "storage.engine", "raft-kv") != "raft-kv"
 
 
-def too_new_for(version: str) -> list[str]:
-    """Return the keys that must not be varied in a TiKV of this version, or with this tag."""
-    return [key for key, since in SAFE_SINCE.items() if is_older(version, since)]
+def has_unpersisted_bug(version: str) -> bool:
+    """Return whether a TiKV of this version, or with this tag, certainly has tikv#17868."""
+    return shipped_findings()[UNPERSISTED_BUG].affects(version)
+
+
+def can_vary(version: str, key: str) -> bool:
+    """Return whether a TiKV of this version, or with this tag, has a setting, and no known bug forbids a value."""
+    return not lacks(version, key) and not (key == UNPERSISTED_LIMIT and has_unpersisted_bug(version))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import Any
 
 import msgspec
@@ -12,11 +12,12 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import HasModes
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.feature import Feature
-from quorumquake.nemesis.registry import FAILPOINTS, takes_stores_away
+from quorumquake.nemesis.registry import FAILPOINTS, NEMESES, takes_stores_away
+from quorumquake.nemesis.setting_faults import VALUES, SettingChange
 
 
 class StoreLimits(Feature):
-    """Warns of stores that are old, or have the only replica of their regions."""
+    """Warns of stores that are old, ignore what the run asks of them, or have the only replica of their regions."""
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -33,12 +34,23 @@ class StoreLimits(Feature):
             left_out = self._leave_out_modes(described)
             without = f"; the run leaves out {listed(left_out)}" if left_out else ""
             self.run.warn(f"{store}, and quorumquake supports TiKV {oldest} and newer{without}")
-        points = releases.lacking(described, releases.FAILPOINTS_SINCE, releases.FAILPOINTS_SINCE)
-        if points and FAILPOINTS in self.spec.nemesis:
-            self.run.warn(f"these failpoints never fire, because this release lacks them: {', '.join(points)}")
+        for warning in (*self._name_lacking(described), *described.get("release_warnings", ())):
+            self.run.warn(warning)
         if described.get("max_replicas") == 1 and takes_stores_away(self.spec.nemesis):
             self.run.warn(ONE_REPLICA)
         yield
+
+    def _name_lacking(self, described: Mapping[str, Any]) -> Iterator[str]:
+        """Yield sentences on the failpoints and settings that the run's faults may draw, and a store ignores."""
+        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
+
+        versions = releases.versions_by_store(described).values()
+        points = [name for name in releases.FAILPOINTS_SINCE if any(releases.lacks(each, name) for each in versions)]
+        if points and FAILPOINTS in self.spec.nemesis:
+            yield f"these failpoints never fire, because this release lacks them: {', '.join(points)}"
+        keys = [key for key in VALUES if any(releases.cannot_change(each, key) for each in versions)]
+        if keys and SettingChange.kind in (kind for name in self.spec.nemesis for kind in NEMESES[name].kinds):
+            yield f"these settings never change, because this release lacks or ignores them: {', '.join(keys)}"
 
     def _leave_out_modes(self, described: Mapping[str, Any]) -> list[str]:
         """Remove the optional ways to commit and read that a store lacks from the workload, and return their names."""

@@ -55,14 +55,18 @@ async def ensure_images(engine: Engine, images: Sequence[str], advice: str) -> N
         EnvironmentFailure: an image is missing and cannot be pulled. The message ends with ``advice``.
     """
     for image in images:
-        try:
-            await engine.call(engine.api.inspect_image, image)
-        except docker.errors.NotFound:
-            if reason := await _pull(engine, image):
-                raise EnvironmentFailure(
-                    f"the image {image} is missing and cannot be pulled ({reason}): {advice}"
-                ) from None
+        if not await has_image(engine, image) and (reason := await _pull(engine, image)):
+            raise EnvironmentFailure(f"the image {image} is missing and cannot be pulled ({reason}): {advice}")
     await engine.call(ensure_pause_image, engine)
+
+
+async def has_image(engine: Engine, image: str) -> bool:
+    """Return whether the engine has this image without a pull."""
+    try:
+        await engine.call(engine.api.inspect_image, image)
+    except docker.errors.NotFound:
+        return False
+    return True
 
 
 async def _pull(engine: Engine, image: str) -> str:

@@ -5,19 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from quorumquake.cluster.tikv.releases import FAIR_LOCKS_SINCE, MODES_SINCE, NUMBERS, is_older, release_name
+from quorumquake.cluster.tikv.releases import CALLS_SINCE, has_call, is_older, release_name
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.steps import EDGES, ORDERS, SUBSCRIBE
 
-# A release of TiKV that has the call, as have all later ones.
-SINCE: Final = {
-    **MODES_SINCE,
-    "read-committed-follower": MODES_SINCE["follower"],
-    "lock-if-exists": (6, 5, 0),
-    "fair-lock": FAIR_LOCKS_SINCE,
-    "pipelined": (8, 1, 0),
-    "shared-lock": (8, 5, 6),
-}
 _ONLY_OURS: Final = (*ORDERS, *EDGES, SUBSCRIBE, "repeat", "open-scan", "open-reverse-scan")
 
 
@@ -33,8 +24,8 @@ def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[
         UsageError: a store is too old for a vouched kind.
     """
     reasons: dict[str, str] = {}
-    for kind, since in SINCE.items():
-        lacking = [version for version in versions or [""] if not _has(version, since)]
+    for kind, since in CALLS_SINCE.items():
+        lacking = [version for version in versions or [""] if not has_call(version, kind)]
         if kind in vouched and (older := [version for version in lacking if is_older(version, since)]):
             raise UsageError(f"--with {kind} needs TiKV {release_name(since)} or newer, and a store has {older[0]}")
         if lacking and kind not in vouched:
@@ -44,15 +35,3 @@ def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[
         reasons |= dict.fromkeys(_ONLY_OURS, "the cluster is not ours")
         reasons["read-committed-follower"] = "the cluster is not ours, and tikv#20000 could harm it"
     return reasons
-
-
-def _has(version: str, since: tuple[int, int, int]) -> bool:
-    """Whether a store of this version certainly has a call that came with the release ``since``."""
-    match = NUMBERS.fullmatch(version.partition("+")[0])
-    if match is None:
-        return False
-    numbers = tuple(map(int, match.group(1, 2, 3)))
-    if not match[4]:  # a release, not a preview
-        return numbers >= since
-    # 9.0.0-beta.1 is older than 8.5.6, so a preview tells nothing about a call that came in a patch release.
-    return numbers > since and since[2] == 0

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
+from quorumquake.cluster.tikv.releases import CALLS_SINCE
 from quorumquake.harness.campaigns.batch import announce_notes, write_for_ci
-from quorumquake.harness.campaigns.fuzz.calls import SINCE
 from quorumquake.harness.campaigns.fuzz.faults import require_fitting
 from quorumquake.harness.campaigns.fuzz.program_file import program_notes, read_program
 from quorumquake.harness.campaigns.fuzz.session import FuzzSession
@@ -89,7 +89,7 @@ def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
     """Return the options as the spec of the cluster and the options of ``fuzz`` itself. Raises UsageError."""
     options = FuzzOptions(**fields_of(FUZZ, typed))
     require_names("kind of step", options.without, _OPTIONAL)
-    require_names("kind of step that depends on the version", options.vouched, SINCE)
+    require_names("kind of step that depends on the version", options.vouched, CALLS_SINCE)
     given = _DEFAULTS | {name: value for name, value in typed.items() if name in RUN or name in SERVERS}
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")

@@ -7,7 +7,8 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
+from quorumquake.cluster.tikv.release_notices import ignored_limits
+from quorumquake.cluster.tikv.releases import KEYSPACES_SINCE, MODES_SINCE, is_older
 from quorumquake.harness.campaigns.rounds.focus import Choices
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
@@ -61,7 +62,6 @@ _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leadi
 # These wait for a commit, or make the library repeat raw writes (docs/findings.md).
 _NOT_FOR_RAW: Final = ("requests", "aimed", "commit-deadline", "connection-cut", "client-kill")
 
-_KEYSPACES_SINCE: Final = (7, 1, 0)  # API version 2 needs them in PD
 _CHANGED_ONE_IN: Final = 4  # options of a variant are drawn anew; few, so that it reaches the states of its parent
 
 
@@ -106,16 +106,21 @@ def draw_limits(stream: Stream, given: Mapping[str, Any], parent: Recipe | None 
     """Draw ``--small-limits`` for a round; nothing if it gets none. They would override the user's own settings."""
     if not given.keys().isdisjoint((SMALL_LIMITS, "kv-config", "pd-config")):
         return {}
-    names = ",".join(sorted(stream.sample(LIMIT_NAMES, stream.choice(_LIMITS_AT_ONCE))))
+    drawn = sorted(stream.sample(LIMIT_NAMES, stream.choice(_LIMITS_AT_ONCE)))
     if parent and not stream.chance(1, _CHANGED_ONE_IN):
-        names = parent.options.get(SMALL_LIMITS)
+        drawn = (parent.options.get(SMALL_LIMITS) or "").split(",")  # a round of the corpus may be of another release
+    ignored = ignored_limits(_version(given))
+    names = ",".join(name for name in drawn if name not in ignored)
     return {SMALL_LIMITS: names} if names else {}
 
 
 def too_new_modes(given: Mapping[str, Any]) -> list[str]:
     """Return the ways to commit and to read that the searched release of TiKV lacks."""
-    version = given.get("version", SERVERS["version"].default)
-    return [mode for mode, since in MODES_SINCE.items() if is_older(version, since)]
+    return [mode for mode, since in MODES_SINCE.items() if is_older(_version(given), since)]
+
+
+def _version(given: Mapping[str, Any]) -> str:
+    return given.get("version", SERVERS["version"].default)
 
 
 def draw_nemeses(stream: Stream, nemeses: Sequence[str], leading: Sequence[str]) -> tuple[str, ...]:
@@ -168,7 +173,7 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
 
 
 def _lacks_keyspaces(given: Mapping[str, Any]) -> bool:
-    return is_older(given.get("version", SERVERS["version"].default), _KEYSPACES_SINCE)
+    return is_older(_version(given), KEYSPACES_SINCE)
 
 
 def draw_values(stream: Stream, choices: Choices, inherited: Mapping[str, Any]) -> dict[str, Any]:

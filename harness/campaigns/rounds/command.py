@@ -17,9 +17,11 @@ from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s
-from quorumquake.harness.campaigns.rounds.one_round import EngineSurvey, RoundOrder, round_spec, survey_engine
+from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
+from quorumquake.harness.campaigns.rounds.release import oldest
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.campaigns.rounds.survey import EngineSurvey, survey_engine
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import continued, followed, new_folder, reserved, write_tally
 from quorumquake.harness.campaigns.workers import Worker, workers
@@ -70,7 +72,8 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         sample = _checked_sample(tally)
         corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
-        usable, tally.nemeses, tally.outages = survey(machines, sample)
+        usable, common = survey(machines, sample)
+        tally.nemeses, tally.outages = common.nemeses, common.outages
         if folder is None:
             folder = new_folder(tally.seed, typed)
             stack.enter_context(reserved(folder))
@@ -82,7 +85,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         codes = []
         is_stopped = False
         try:
-            source = Rounds(folder, tally, options.round_time_s, sample.accepted, corpus)
+            source = Rounds(folder, tally, options.round_time_s, sample.accepted, corpus, version=common.version)
             is_stopped = carry_out(source, usable, limits_of(options))
         except (EnvironmentFailure, OSError) as error:
             say(describe(error)[0])
@@ -126,8 +129,8 @@ def _checked_sample(tally: RoundsTally) -> RoundOrder:
     return sample
 
 
-def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worker], tuple[str, ...], tuple[str, ...]]:
-    """Return a machine for each Docker engine that can plan the sample round, and the common nemeses and outages.
+def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worker], EngineSurvey]:
+    """Return a machine for each Docker engine that can plan the sample round, and what all of them offer.
 
     Two rounds on one engine would need the same subnet, and would slow each other down.
 
@@ -156,4 +159,5 @@ def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worke
         say(note)
     nemeses = tuple(name for name in surveys[0].nemeses if all(name in each.nemeses for each in surveys))
     outages = tuple(name for name in surveys[0].outages if all(name in each.outages for each in surveys))
-    return list(by_engine.values()), nemeses, outages
+    version = oldest(each.version for each in surveys)
+    return list(by_engine.values()), EngineSurvey("", nemeses, outages=outages, version=version)

@@ -12,6 +12,8 @@ from collections.abc import Mapping, Sequence
 from statistics import median
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from quorumquake.cluster.api.raft import QUICK_TICK_MS
 from quorumquake.harness.campaigns.fuzz.faults import FOR_PROGRAMS
 from quorumquake.harness.campaigns.rounds import focus, outages
@@ -78,7 +80,9 @@ def next_length_s(rounds: Sequence[Round]) -> int:
     return min(max(math.ceil(missing_s), _SHORTEST_S), _LONGEST_S)
 
 
-def draw_next(tally: RoundsTally, running: Sequence[Round] = (), corpus: Sequence[Round] = ()) -> Recipe:
+def draw_next(
+    tally: RoundsTally, running: Sequence[Round] = (), corpus: Sequence[Round] = (), version: str = ""
+) -> Recipe:
     """Draw the next round of a search, and count it in the tally.
 
     Outages, follow-ups and added rounds of the bank are counted apart, so that they take no turn from the others.
@@ -87,7 +91,12 @@ def draw_next(tally: RoundsTally, running: Sequence[Round] = (), corpus: Sequenc
         tally: the search so far.
         running: the rounds that other machines are carrying out, with their planned lengths.
         corpus: the rounds of earlier searches.
+        version: the version that TiKV reports; by default its tag counts.
     """
+
+    def on_release() -> RoundsTally:
+        return replace(tally, given={**tally.given, "version": version}) if version else tally
+
     guide = Guide([*corpus, *tally.rounds, *running])
     others = [name for name in tally.nemeses if name != OUTAGE]
     has_only_outages = bool(tally.outages) and set(others) <= set(outages.COMPANIONS)
@@ -98,16 +107,16 @@ def draw_next(tally: RoundsTally, running: Sequence[Round] = (), corpus: Sequenc
     tally.drawn += 1
     if needs_bank and not has_only_outages:
         tally.banks_added += 1
-        return _draw_guided(Streams(tally.seed)(BANK, tally.banks_added), tally, others, guide, BANK)
+        return _draw_guided(Streams(tally.seed)(BANK, tally.banks_added), on_release(), others, guide, BANK)
     if follow_up:
         label, parent, exposure = follow_up
         tally.follow_ups.setdefault(label, []).append(tally.drawn)
-        return _draw_follow_up(tally, parent.recipe, exposure)
+        return _draw_follow_up(on_release(), parent.recipe, exposure)
     number = tally.drawn - tally.banks_added - sum(map(len, tally.follow_ups.values()))
     if has_only_outages or (tally.outages and number % _OUTAGE_EVERY == 2):
         tally.outages_drawn += 1
-        return _draw_outage(tally, guide, BANK if needs_bank else tally.workload)
-    return draw_recipe(tally, number - tally.outages_drawn, others, guide)
+        return _draw_outage(on_release(), guide, BANK if needs_bank else tally.workload)
+    return draw_recipe(on_release(), number - tally.outages_drawn, others, guide)
 
 
 def _is_bank_due(rounds: Sequence[Round]) -> bool:

@@ -12,19 +12,16 @@ import time
 import traceback
 from collections import Counter
 from collections.abc import Mapping
-from contextlib import closing
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from quorumquake.cluster.facilities import notes_of
-from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
 from quorumquake.harness.campaigns.rounds.choices import RAW
-from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
 from quorumquake.harness.campaigns.rounds.focus import focused_spec
-from quorumquake.harness.campaigns.rounds.outages import TURNS, outage_spec, possible_turns
+from quorumquake.harness.campaigns.rounds.outages import TURNS, outage_spec
+from quorumquake.harness.campaigns.rounds.release import without_lacking
 from quorumquake.harness.campaigns.rounds.states import recorded_states, watch_metrics
 from quorumquake.harness.campaigns.rounds.summary import Key, why_no_data
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round
@@ -33,7 +30,7 @@ from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.command_options import OF_RULES
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
-from quorumquake.harness.core.errors import ExitCode, UsageError, describe
+from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.known import KnownAnomaly
@@ -41,13 +38,12 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.fault_table import OUTAGE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.run_folder import SCENARIO, RunFolder
-from quorumquake.harness.run.clusters import offer_of, settings_of
 from quorumquake.harness.run.fault_planning import outage_limit_s
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
 from quorumquake.nemesis.process_faults import ClientKill
-from quorumquake.nemesis.registry import NEMESES, RAFT, NemesisOption, expand, names_of, select, why_unavailable
+from quorumquake.nemesis.registry import NEMESES, RAFT, names_of
 
 _IN_EVERY_ROUND: Final = {"cluster": NEW_IN_DOCKER, "deep": True, "vary-settings": True}
 _CLIENT_KILL_EVERY_S: Final = 30
@@ -65,6 +61,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
         accepted: the entries in the file of ``--known``, which another machine may lack.
         scratch: the folder below which the run records; None: the machine's folder for temporary files.
         earlier_groups: the ``anomaly_groups`` of the rounds that have ended.
+        version: the version that TiKV reports; empty if it is not known.
     """
 
     number: int
@@ -74,6 +71,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
     accepted: tuple[KnownAnomaly, ...] = ()
     scratch: str | None = None
     earlier_groups: frozenset[Key] = frozenset()
+    version: str = ""
 
 
 class RoundResult(msgspec.Struct, frozen=True):
@@ -82,22 +80,6 @@ class RoundResult(msgspec.Struct, frozen=True):
     ended: Round
     folder_name: str = ""
     archive: bytes = b""
-
-
-class EngineSurvey(msgspec.Struct, frozen=True):
-    """What the Docker engine of a machine offers to a search.
-
-    Attributes:
-        engine: the id of the engine.
-        nemeses: the wanted nemeses that work there.
-        notes: sentences for the user on the other nemeses, and on the configuration of the stores.
-        outages: the names of the outages that are wanted and work there.
-    """
-
-    engine: str
-    nemeses: tuple[str, ...]
-    notes: tuple[str, ...] = ()
-    outages: tuple[str, ...] = ()
 
 
 def _given_to(order: RoundOrder) -> dict[str, Any]:
@@ -147,34 +129,10 @@ def plan_round(order: RoundOrder, out: str) -> Plan:
     """Plan the run of a round, which will record below the folder ``out``."""
     plan = plan_run(dataclasses.replace(round_spec(order), out=out))
     if order.recipe.focus in TURNS:
-        return plan_run(outage_spec(plan, order.recipe.focus))
-    return plan_run(focused_spec(plan, order.recipe.focus)) if order.recipe.focus else plan
-
-
-def survey_engine(sample: RoundOrder) -> EngineSurvey:
-    """Plan a sample round without starting it, and find out which nemeses this machine's Docker engine supports.
-
-    Raises:
-        UsageError: the options do not fit together.
-        EnvironmentFailure: no engine answers, or it lacks a nemesis that the user has named.
-    """
-    spec = round_spec(sample)
-    plan = plan_run(spec)
-    notes = list(notes_of([plan.cluster]))
-    wanted = sample.given.get("nemesis", (*usual_nemeses(), OUTAGE))
-    offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
-    if "nemesis" in sample.given:
-        select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
-        nemeses = expand(wanted, offer.capabilities, offer.nodes)
-    else:
-        reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes) for name in wanted}
-        nemeses = tuple(name for name in wanted if not reasons[name])
-        notes += [f"no round has {name}: {reason}" for name, reason in reasons.items() if reason]
-    outages = possible_turns(plan) if OUTAGE in nemeses else ()
-    if not outages and OUTAGE in sample.given.get("nemesis", ()):
-        raise UsageError(f"{OUTAGE} needs three replicas or three members of PD, and no upgrade")
-    with closing(Engine()) as engine:
-        return EngineSurvey(engine.call_blocking(engine.api.info).get("ID", ""), nemeses, tuple(notes), outages)
+        plan = plan_run(outage_spec(plan, order.recipe.focus))
+    elif order.recipe.focus:
+        plan = plan_run(focused_spec(plan, order.recipe.focus))
+    return msgspec.structs.replace(plan, schedule=without_lacking(plan.schedule, order.version))
 
 
 class _Stopwatch(Watcher):
@@ -220,7 +178,7 @@ def _add_recorded_states(ended: Round, folder: Path) -> None:
 def _run_workload(order: RoundOrder, scratch: str) -> Round:
     """Carry out the deep run of a round below ``scratch``, and write a scenario that repeats it."""
     stopwatch = _Stopwatch()
-    scenario = None
+    plan = scenario = None
     try:
         plan = plan_round(order, scratch)
         plan = msgspec.structs.replace(
@@ -235,7 +193,7 @@ def _run_workload(order: RoundOrder, scratch: str) -> Round:
         ended.has_failpoints = plan.cluster.describe().get("has_failpoints", False)
     except Exception as error:  # noqa: BLE001 (the other rounds go on)
         ended = _failed_round(order, error, scratch)
-    ended.settings = settings_of(scenario.spec) if scenario else []
+    ended.settings = plan.cluster.describe().get("varied_settings", []) if plan else []
     ended.testing_s = stopwatch.testing_s
     if scenario and ended.findings and (folder := _folder_in(scratch)):
         write_scenario(folder / SCENARIO, scenario)

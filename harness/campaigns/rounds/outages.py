@@ -8,6 +8,7 @@ from typing import Any, Final, cast
 
 import msgspec
 
+from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.varied_settings import ENDS_SOON, HANG_TIMEOUT, NEVER_ENDS
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.rng import Stream, Streams
@@ -44,6 +45,10 @@ class Turn(msgspec.Struct, frozen=True):
         """The fault of this kind."""
         return cast("Outage", FAULTS[self.kind])
 
+    def fits(self, version: str) -> bool:
+        """Return whether a TiKV of this version can do what the turn is named for. An older one never ends itself."""
+        return self.settings.get(HANG_TIMEOUT) != ENDS_SOON or not lacks(version, HANG_TIMEOUT)
+
 
 # By the focus of their rounds. Neighbours differ, so that a short search has several kinds.
 TURNS: Final = {
@@ -66,15 +71,19 @@ TURNS: Final = {
 }
 
 
-def possible_turns(sample: Plan) -> tuple[str, ...]:
-    """Return the names of the turns that work on this machine, with the nodes of a sample round."""
+def possible_turns(sample: Plan, version: str = "") -> tuple[str, ...]:
+    """Return the names of the turns that work on this machine, with the nodes of a sample round.
+
+    ``version`` is the one that TiKV reports; by default its tag counts.
+    """
+    version = version or (sample.spec.docker.version if sample.spec.docker else "")
     spec = dataclasses.replace(sample.spec, nemesis=(OUTAGE,))
     offer = offer_of(spec, prepared_for=("disk-stall",))
     if len(spec.releases) > 1 or why_unavailable(OUTAGE, *offer):
         return ()
     selection = select([OUTAGE], *offer)
     topology = topology_of(spec, sample.cluster, sample.workload, selection)
-    available = {name: turn for name, turn in TURNS.items() if turn.kind in selection.kinds}
+    available = {name: turn for name, turn in TURNS.items() if turn.kind in selection.kinds and turn.fits(version)}
     return tuple(name for name, turn in available.items() if not turn.fault.why_not_on(turn.role, topology))
 
 

@@ -40,6 +40,7 @@ class Rounds(Source[RoundResult]):
         length_s: the length of each round; None adapts it to the overhead.
         accepted: the entries of ``--known``.
         corpus: that of ``--corpus``.
+        version: the version that TiKV reports; by default its tag counts.
     """
 
     def __init__(
@@ -49,12 +50,15 @@ class Rounds(Source[RoundResult]):
         length_s: float | None,
         accepted: tuple[KnownAnomaly, ...],
         corpus: Corpus | None = None,
+        *,
+        version: str = "",
     ) -> None:
         self._folder = folder
         self._tally = tally
         self._length_s = length_s
         self._accepted = accepted
         self._corpus = corpus
+        self._version = version
         self._drawn = 0
         self._running: dict[int, Round] = {}  # as they are planned, by their places in the loop
         self._failed_starts: Counter[Worker] = Counter()
@@ -63,11 +67,13 @@ class Rounds(Source[RoundResult]):
     def draw(self, worker: Worker) -> Callable[[], RoundResult]:
         """Draw and announce the next round."""
         tally = self._tally
-        recipe = draw_next(tally, list(self._running.values()), self._corpus.rounds if self._corpus else ())
+        corpus = self._corpus.rounds if self._corpus else ()
+        recipe = draw_next(tally, list(self._running.values()), corpus, self._version)
         length_s = self._length_s or next_length_s(tally.rounds)
         scratch = None if worker.address else str(self._folder)
         groups = anomaly_groups(tally.rounds)
-        order = fitted_length(RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, groups))
+        order = RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, groups, self._version)
+        order = fitted_length(order)
         self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
         self._drawn += 1
         where = f" on {worker.address}" if worker.address else ""

@@ -15,12 +15,12 @@ from quorumquake.nemesis.failpoint_faults import FailpointDelay
 from quorumquake.workloads.parts.registry import make_workload
 
 
-def begin(version, replicas=3, **options):
+def begin(version, replicas=3, facts=None, **options):
     """Do what a run does when its cluster has started; return its modes and its warnings."""
     spec = make_spec("bank", **{"cluster": "docker", "client": "client-go", "nemesis": "none"} | options)
     features, workload = features_of(spec), make_workload("bank", spec.workload_options, "run")
     set_modes(workload, spec)
-    described = {"stores": {"kv1": "8.5.8", "kv2": version}, "max_replicas": replicas}
+    described = {"stores": {"kv1": "8.5.8", "kv2": version}, "max_replicas": replicas, **(facts or {})}
     require_modes(described, required_modes(features, workload))
     (feature,) = (each for each in features.each if isinstance(each, StoreLimits))
     warnings = []
@@ -66,6 +66,17 @@ def test_the_failpoints_that_a_release_lacks_are_named():
     assert FAILPOINTS_SINCE.keys() <= set(FailpointDelay.allowed)
     (warning,) = begin("8.5.4", nemesis="failpoints")[1]
     assert [point in warning for point in FAILPOINTS_SINCE] == [False, True, True, True]
+    assert "apply_snapshot_finished" not in begin("7.5.7", nemesis="failpoints")[1][0]
+
+
+def test_the_settings_that_a_running_store_ignores_are_named():
+    (warning,) = begin("8.1.2", nemesis="settings")[1]
+    assert all(each in warning for each in ("in-memory-peer-size-limit", "memtables-threshold"))
+    assert begin("8.5.4", nemesis="settings")[1] == begin("8.1.2", nemesis="kill")[1] == []
+
+
+def test_the_result_has_the_warnings_of_the_setup():
+    assert begin("8.1.2", facts={"release_warnings": ["no effect"]})[1] == ["no effect"]
 
 
 @pytest.mark.parametrize(("nemesis", "warns"), [("kill", True), ("partition", True), ("clock,client-kill", False)])

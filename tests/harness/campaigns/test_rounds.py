@@ -17,7 +17,6 @@ from quorumquake.harness.campaigns.loop import carry_out
 from quorumquake.harness.campaigns.rounds.command import limits_of, survey
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s, usual_nemeses
 from quorumquake.harness.campaigns.rounds.one_round import (
-    EngineSurvey,
     RoundOrder,
     RoundResult,
     fault_state,
@@ -32,6 +31,7 @@ from quorumquake.harness.campaigns.rounds.summary import (
     shared_traits,
     summarise_search,
 )
+from quorumquake.harness.campaigns.rounds.survey import EngineSurvey
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import TALLY, read_tally, reserved, write_tally
 from quorumquake.harness.check.findings import failure_finding, findings_of
@@ -306,9 +306,10 @@ def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
     def no_engine(order):
         raise EnvironmentFailure("no engine")
 
-    first, twin = (Scripted(lambda _: EngineSurvey("a", ("kill", "clock"))) for _ in range(2))
-    other = Scripted(lambda _: EngineSurvey("b", ("kill", "pause")))
-    assert survey([Scripted(no_engine), first, twin, other], None) == ([first, other], ("kill",), ())
+    first, twin = (Scripted(lambda _: EngineSurvey("a", ("kill", "clock"), version="8.5.7")) for _ in range(2))
+    other = Scripted(lambda _: EngineSurvey("b", ("kill", "pause"), version="8.5.4"))
+    machines, common = survey([Scripted(no_engine), first, twin, other], None)
+    assert (machines, common.nemeses, common.outages, common.version) == ([first, other], ("kill",), (), "8.5.4")
     with pytest.raises(EnvironmentFailure, match="no engine"):
         survey([Scripted(no_engine)], None)
 

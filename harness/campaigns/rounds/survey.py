@@ -1,0 +1,86 @@
+"""Finds out what the Docker engine of one machine offers to a search."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing, suppress
+
+import msgspec
+
+from quorumquake.cluster.facilities import notes_of
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.images import ensure_images, has_image, run_once
+from quorumquake.cluster.tikv.layout import PROGRAMS
+from quorumquake.cluster.tikv.releases import release_of
+from quorumquake.cluster.tikv.versions import ProgramVersion
+from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
+from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
+from quorumquake.harness.campaigns.rounds.outages import possible_turns
+from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.history.fault_table import OUTAGE
+from quorumquake.harness.run.clusters import offer_of
+from quorumquake.harness.run.plan import plan_run
+from quorumquake.nemesis.registry import NemesisOption, expand, select, why_unavailable
+
+
+class EngineSurvey(msgspec.Struct, frozen=True):
+    """What the Docker engine of a machine offers to a search.
+
+    Attributes:
+        engine: the id of the engine.
+        nemeses: the wanted nemeses that work there.
+        notes: sentences for the user on the other nemeses, and on the configuration of the stores.
+        outages: the names of the outages that are wanted and work there.
+        version: the version that its image of TiKV reports.
+    """
+
+    engine: str
+    nemeses: tuple[str, ...]
+    notes: tuple[str, ...] = ()
+    outages: tuple[str, ...] = ()
+    version: str = ""
+
+
+def survey_engine(sample: RoundOrder) -> EngineSurvey:
+    """Plan a sample round without starting it, and find out which nemeses this machine's Docker engine supports.
+
+    Raises:
+        UsageError: the options do not fit together.
+        EnvironmentFailure: no engine answers, or it lacks a nemesis that the user has named.
+    """
+    spec = round_spec(sample)
+    plan = plan_run(spec)
+    assert spec.docker is not None
+    with closing(Engine()) as engine:
+        engine_id = engine.call_blocking(engine.api.info).get("ID", "")
+        version = asyncio.run(_ask_version(engine, spec.docker))
+    if isinstance(plan.cluster, DockerCluster):
+        plan.cluster.setup.version = version
+    notes = list(notes_of([plan.cluster]))
+    wanted = sample.given.get("nemesis", (*usual_nemeses(), OUTAGE))
+    offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
+    if "nemesis" in sample.given:
+        select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
+        nemeses = expand(wanted, offer.capabilities, offer.nodes)
+    else:
+        reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes) for name in wanted}
+        nemeses = tuple(name for name in wanted if not reasons[name])
+        notes += [f"no round has {name}: {reason}" for name, reason in reasons.items() if reason]
+    outages = possible_turns(plan, version) if OUTAGE in nemeses else ()
+    if not outages and OUTAGE in sample.given.get("nemesis", ()):
+        raise UsageError(f"{OUTAGE} needs three replicas or three members of PD, and no upgrade")
+    return EngineSurvey(engine_id, nemeses, tuple(notes), outages, version)
+
+
+async def _ask_version(engine: Engine, servers: DockerOptions) -> str:
+    """Return the version that the image of TiKV reports, or else its tag. The first round reports a broken image."""
+    image = f"{servers.kv_image}:{servers.version}"
+    with suppress(EnvironmentFailure):
+        if release_of(servers.version) is None:  # an image that is pulled by the tag of a release is that release
+            await ensure_images(engine, [image], "")
+        if await has_image(engine, image):
+            output = await run_once(engine, "survey", image, [PROGRAMS["tikv"], "-V"])
+            return ProgramVersion.parse(output).release or servers.version
+    return servers.version
