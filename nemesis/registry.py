@@ -14,12 +14,13 @@ import msgspec
 from quorumquake.cluster.api import ASPECTS, FAULT_ABILITIES, WHY_UNLISTED, Capability, Node
 from quorumquake.harness.config.fault_choice import MINUS
 from quorumquake.harness.config.option_types import NONE
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.harness.history.fault_table import TABLE, KindRow, nemesis_row
 from quorumquake.nemesis.effects import Commanded
 from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Wording
+from quorumquake.nemesis.name_hints import require_nemeses
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.targets import FaultParams
 
@@ -172,11 +173,10 @@ class NemesisOption(NamedTuple):
         base = DEEP if DEEP in names else ALL if ALL in names else ""
         named = tuple(name for name in names if name not in SETS and not name.startswith(MINUS))
         removed = tuple(name.removeprefix(MINUS) for name in names if name.startswith(MINUS))
-        require_names("nemesis", [name for name in named if name not in NEMESES], [*NEMESES, *SETS, NONE])
+        require_nemeses([name for name in names if not is_own(name.removeprefix(MINUS))], SETS)
         for name in removed:
             if name in SETS:
                 raise UsageError(f"--nemesis takes away only single faults, and {name} is a set: omit -{name}")
-            require_names("nemesis", [name], NEMESES)
             if name in named:
                 raise UsageError(f"--nemesis has both {name} and -{name}: omit one of them")
             if not base:

@@ -110,7 +110,7 @@ def test_a_gate_and_a_scenario_have_the_same_faults(tmp_path):
     [
         ("deep", {"deep": False}, "needs --deep"),
         ("depe", {}, "did you mean 'deep'"),
-        ("deep,-rfat", {}, "did you mean 'raft'"),
+        ("deep,-rfat", {}, "did you mean '-raft'"),
         ("deep,-", {}, "unknown nemesis"),
         ("-raft", {}, "only from a set"),
         ("kill,-raft", {}, "only from a set"),
