@@ -72,6 +72,8 @@ def new_first(findings: Iterable[ListedFinding]) -> list[ListedFinding]:
 
 
 def add_finding_lines(page: Page, findings: Sequence[ListedFinding]) -> None:
-    """Add one line for each finding, new ones first."""
+    """Add one line for each finding, new ones first, and a second one that names the known bug which it is like."""
     for each in new_first(findings):
         page.verbatim(each.status, f"{printable(each.title, _WIDTH - len(each.where) - 2)}, {each.where}")
+        if each.finding.recognised and not each.is_accepted:
+            page.verbatim("", printable(each.finding.recognised.brief, _WIDTH))

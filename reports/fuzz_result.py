@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.checkers.shipped.programs import resembled_crash
 from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
 from quorumquake.harness.core.errors import ExitCode
@@ -198,7 +199,7 @@ class FuzzResult(msgspec.Struct):
         for crash in self.loose_crashes():
             is_accepted = crash in self.accepted_crashes
             code = ExitCode.VALID if is_accepted else ExitCode.ANOMALY
-            finding = Finding(CRASH, crash_signature(crash), crash)
+            finding = Finding(CRASH, crash_signature(crash), crash, recognised=resembled_crash(crash, self.versions))
             found.append(ListedFinding(finding, code, "no program", "", self.folder, is_accepted))
         return found
 

@@ -44,7 +44,9 @@ class KnownEntry(msgspec.Struct):
         if self.entry.until:
             return f"{found}, accepted until {self.entry.until}"
         link = "" if self.entry.link == self.entry.label else f" ({self.entry.link})"
-        seen = f", which we saw on {self.shipped.versions}" if self.shipped else ""
+        seen = self.shipped.whereabouts if self.shipped else ""
+        if self.shipped and self.shipped.fixed_in:
+            seen += f"; it is fixed in {listed(self.shipped.fixed_in)}"
         return printable(f'{found}, accepted by --only-new as "{self.entry.text}"{link}{seen}', _EXAMPLE)
 
     def warning(self) -> str:

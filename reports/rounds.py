@@ -9,7 +9,7 @@ import msgspec
 from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.known import Recognition, link_label
 from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
@@ -26,6 +26,27 @@ class SharedTrait(msgspec.Struct, frozen=True):
 
     trait: str
     valid_rounds: int
+
+
+class LeftOut(msgspec.Struct, frozen=True):
+    """The trigger of a known bug, which a search with ``--only-new`` does not test.
+
+    Attributes:
+        trigger: what the search leaves out, as a phrase.
+        finding: the id of the bug. The other fields are as in its ``Recognition``.
+    """
+
+    trigger: str
+    finding: str
+    title: str
+    link: str
+    fixed_in: tuple[str, ...] = ()
+
+    @property
+    def phrase(self) -> str:
+        """The trigger, and the bug in short: ``the change feed (tikv#18498, fixed in v8.5.4)``."""
+        name = self.finding if (label := link_label(self.link)) == self.link else label
+        return f"{self.trigger} ({name}{f', fixed in {listed(self.fixed_in)}' if self.fixed_in else ''})"
 
 
 class RoundsFinding(msgspec.Struct, frozen=True):
@@ -87,6 +108,7 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         rule_checks: how many cases of the rules they have decided.
         progress: the rounds in the order in which they ended, each with the number of states that it added.
         report: the path of the search's page; empty if there is none.
+        left_out: the triggers of known bugs that no round had, because of ``--only-new``.
     """
 
     folder: str
@@ -108,6 +130,7 @@ class RoundsSummary(msgspec.Struct, frozen=True):
     rule_checks: int = 0
     progress: list[RoundProgress] = []
     report: str = ""
+    left_out: list[LeftOut] = []
 
 
 def round_numbers(numbers: list[int]) -> str:
@@ -129,8 +152,10 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
         events = [f"{times:,} {row}" for row, times in summary.reached.items()]
         facts["reached"] = ", ".join([count(summary.states, "state"), *events])
         facts["rules"] = _rule_totals(summary)
-    if summary.untested:
-        facts["untested"] = ", ".join(summary.untested)
+    triggers = "; ".join(each.phrase for each in summary.left_out)
+    untested = [", ".join(summary.untested), triggers and f"because of known bugs: {triggers}"]
+    if any(untested):
+        facts["untested"] = "; ".join(filter(None, untested))
     known = [_totals(each) for each in summary.known]
     return SearchOverview(
         summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known, summary.progress

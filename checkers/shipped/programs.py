@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.checkers.store.programs import CRASH, STUCK, Violation, judge
-from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.known import Recognition, contains
 from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.steps import (
     ABSENT,
@@ -72,7 +72,9 @@ def recognise_program(
     if isinstance(found, str) or found.rule == CRASH:
         text = found if isinstance(found, str) else found.explanation
         is_proven = bool(_PANIC_OF_ROLLBACK.search(text)) and _repeats_lock_and_prewrite(program)
-        candidates = {"late-lock-panic": is_proven} if _PANIC in text else {}
+        if not is_proven:
+            return resembled_crash(text, versions)
+        candidates = {"late-lock-panic": True}
     elif found.rule == LOST_LOCK:  # the record does not show where the store kept the lock
         candidates = {"hidden-lock": False} if program.kinds >= {"fair-lock", UNDONE} else {}
     else:
@@ -83,9 +85,18 @@ def recognise_program(
         return None
     name = max(candidates, key=candidates.__getitem__)
     finding = shipped_findings()[name]
-    if not candidates[name]:
-        return finding.resemblance()
-    return finding.match([client_go] if finding.component == "client-go" else versions)
+    tested = [client_go] if finding.component == "client-go" else versions
+    return finding.match(tested) if candidates[name] else finding.resemblance(tested)
+
+
+def resembled_crash(text: str, versions: Sequence[str]) -> Recognition | None:
+    """Return the known bug of these versions of TiKV whose panic a crash beside programs resembles, if there is one."""
+    for finding in shipped_findings().values():
+        symptom = finding.symptom
+        has_symptom = symptom and CRASH in symptom.anomalies and not symptom.fault and contains(text, symptom.text)
+        if has_symptom and (label := finding.resemblance(versions)):
+            return label
+    return None
 
 
 def _repeats_lock_and_prewrite(program: Program) -> bool:

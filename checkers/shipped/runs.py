@@ -5,68 +5,26 @@ An anomaly with the symptom of a finding resembles it. It matches only if the re
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from functools import cached_property
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.register.raw import DENIED_SWAP, FOUND, READS
+from quorumquake.checkers.register.raw import DENIED_SWAP
+from quorumquake.checkers.shipped.panics import lost_read_index, wrote_snapshot_to_full_disk
+from quorumquake.checkers.shipped.record import RunRecord, was_refused_in_retry
 from quorumquake.harness.core.known import Recognition, contains
-from quorumquake.harness.core.op import ATTEMPTS, CLIENT_SAID, COMMIT_DEADLINE_US, FAIL, OK, Op, transactions_in
+from quorumquake.harness.core.op import CLIENT_SAID, COMMIT_DEADLINE_US, transactions_in
 from quorumquake.harness.core.rules import FORGOTTEN_LOCK
 from quorumquake.harness.core.shipped import ShippedFinding, shipped_findings
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.history.columns import INVOKE_CODE
-from quorumquake.harness.history.faults import InjectedFault, faults_of
-from quorumquake.harness.history.history import History
 
 _EMPTY_MANIFEST: Final = "[PD:leveldb:ErrLevelDBOpen]leveldb: manifest corrupted (field 'comparer'): missing"
+_REFUSALS: Final = frozenset(
+    ("StaleCommand", "NotLeader", "EpochNotMatch", "RegionNotFound", "ServerIsBusy", "NotSent")
+)
 
 Fixes = Mapping[str, tuple[str, ...]]  # by the id of a finding: the versions that have its fix
-
-
-@dataclass
-class RunRecord:
-    """What the recognition reads of a run.
-
-    Attributes:
-        history: the history to which the anomalies refer.
-        versions: for each component that took part, its versions; an empty text stands for an unknown one.
-        commit: the value of ``--commit``.
-        has_other_library: whether the library is the user's checkout or driver. Our proofs rest on the source that we
-            have read, so they do not hold for it.
-    """
-
-    history: History
-    versions: Mapping[str, Sequence[str]]
-    commit: str = ""
-    has_other_library: bool = False
-
-    @cached_property
-    def faults(self) -> list[InjectedFault]:
-        """The faults of the history."""
-        return faults_of(self.history)
-
-    @cached_property
-    def resent_keys(self) -> set[object]:
-        """The raw keys with a write that took several requests, and with none whose requests were not counted."""
-        resent: set[object] = set()
-        uncounted: set[object] = set()
-        for call in self.history.ops(INVOKE_CODE):
-            if call.f not in READS and isinstance(call.value, list):
-                end = self.completion(call.index)
-                keys = [key for key, _ in call.value]
-                counts = (end.ext or {}).get(ATTEMPTS, ())
-                resent.update(key for key, times in zip(keys, counts, strict=False) if times > 1)
-                uncounted.update(keys if not counts and end.type not in (OK, FAIL) else ())
-                resent.update(keys if _was_refused_in_retry(call, end) else ())
-        return resent - uncounted
-
-    def completion(self, invoked: int) -> Op:
-        """Return the completion of the operation at this position, or its invocation if it is still open."""
-        return self.history.op(max(int(self.history.pair[invoked]), invoked))
 
 
 def recognise_anomaly(anomaly: Anomaly, record: RunRecord, fixes: Fixes) -> Recognition | None:
@@ -79,8 +37,9 @@ def recognise_anomaly(anomaly: Anomaly, record: RunRecord, fixes: Fixes) -> Reco
         is_our_source = finding.component != "client-go" or not record.has_other_library
         if is_our_source and finding.id in _PROOFS and _PROOFS[finding.id](anomaly, record):
             then = replace(finding, fixed_in=fixes.get(finding.id, finding.fixed_in))
-            return then.match(record.versions[finding.component])
-    return similar[0].resemblance() if similar else None
+            if label := then.match(record.versions[finding.component]):
+                return label
+    return next(filter(None, (each.resemblance(record.versions[each.component]) for each in similar)), None)
 
 
 def acceptable_findings() -> dict[str, tuple[str, ...]]:
@@ -98,7 +57,9 @@ def _has_symptom(anomaly: Anomaly, record: RunRecord, finding: ShippedFinding) -
     symptom = finding.symptom
     if symptom is None or anomaly.name not in symptom.anomalies or finding.component not in record.versions:
         return False
-    if symptom.commit not in ("", record.commit):
+    if symptom.commits and record.commit not in symptom.commits:
+        return False
+    if symptom.setting and record.settings and symptom.setting not in record.settings:
         return False
     if symptom.fault and not any(symptom.fault in f"{each.kind} {each.plan}" for each in record.faults):
         return False
@@ -125,6 +86,22 @@ def _denied_pipelined_commit_at_deadline(anomaly: Anomaly, record: RunRecord) ->
     )
 
 
+def _denied_commit_after_stale_command(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether a store answered each denied commit with StaleCommand, and all its attempts with region errors.
+
+    After any other answer, or none, client-go knows the outcome or must call it undetermined.
+    """
+    denied = [notes for notes in transactions_in(record.completion(anomaly.ops[0])) if CLIENT_SAID in notes]
+    if not denied or not record.trace:
+        return False
+    for notes in denied:
+        commits = [each for each in record.trace.of_transactions([notes.get("start_ts", 0)]) if each.type == "Commit"]
+        errors = {each.answer.error if each.answer and not each.faults else "" for each in commits}
+        if "StaleCommand" not in errors or not errors <= _REFUSALS or any(each.dropped_before for each in commits):
+            return False
+    return not record.trace.has_unmarked_gaps
+
+
 def _resent_raw_write(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether the client has counted the repeated requests that explain a denied swap, or the history of a key.
 
@@ -132,17 +109,11 @@ def _resent_raw_write(anomaly: Anomaly, record: RunRecord) -> bool:
     """
     operations = [(record.history.op(invoked), record.completion(invoked)) for invoked in anomaly.ops]
     if DENIED_SWAP in anomaly.explanation:
-        return _was_refused_in_retry(*operations[0])
+        return was_refused_in_retry(*operations[0])
     keys = set(record.resent_keys)
     for entries in operations:
         keys &= {key for op in entries if isinstance(op.value, list) for key, _ in op.value}
     return bool(operations and keys)
-
-
-def _was_refused_in_retry(call: Op, end: Op) -> bool:
-    """Return whether one request of a swap may have taken effect, and another one then found an unexpected value."""
-    notes = end.ext or {}
-    return FOUND in notes and any(notes.get(ATTEMPTS, ())) and notes[FOUND] != call.value[0][1][0]
 
 
 def _forgot_lock(anomaly: Anomaly, _: RunRecord) -> bool:
@@ -150,9 +121,23 @@ def _forgot_lock(anomaly: Anomaly, _: RunRecord) -> bool:
     return anomaly.rule == f"safe-ts ({FORGOTTEN_LOCK})"
 
 
+def _rolled_back_optimistic_primary(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether the trace shows that the transaction of each unprotected rollback was optimistic."""
+    broken = next((each for each in record.broken_rules if each.label == anomaly.rule), None)
+    if broken is None or len(broken.breaches) < broken.count or not record.trace:
+        return False
+    owners = {each.start_ts for each in broken.breaches}
+    prewrites = [each for each in record.trace.of_transactions(owners) if each.type == "Prewrite"]
+    return owners == {each.start_ts for each in prewrites} and not any(each.for_update_ts for each in prewrites)
+
+
 _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
     FORGOTTEN_LOCK: _forgot_lock,
     "pd-manifest-lost": _lost_manifest_with_power,
     "pipelined-false-failure": _denied_pipelined_commit_at_deadline,
     "repeated-raw-write": _resent_raw_write,
+    "stale-command-false-failure": _denied_commit_after_stale_command,
+    "read-index-panic": lost_read_index,
+    "full-disk-snapshot-panic": wrote_snapshot_to_full_disk,
+    "unprotected-rollback": _rolled_back_optimistic_primary,
 }

@@ -42,7 +42,7 @@ def sort_of(anomaly: Anomaly) -> str:
 def anomalies_by_sort(results: Results) -> dict[str, Anomaly]:
     """Return the leading anomaly of each sort. Those that make the run invalid come first, and known ones last."""
     found: dict[str, Anomaly] = {}
-    new_rules = [each for each in results.only_reported() if not each.recognised]
+    new_rules = [each for each in results.only_reported() if not finding_of(each).match]
     known = [*results.accepted(), *results.only_reported()]
     for anomaly in [*_proved(results), *leading_first(results), *new_rules, *known]:
         found.setdefault(sort_of(anomaly), anomaly)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.checkers.run.server_exits import CRASH
-from quorumquake.cluster.tikv.feed_panics import feed_panic_notes
+from quorumquake.checkers.shipped.feed_panics import feed_panic_notes
 from quorumquake.harness.campaigns.folders import open_anomalies
 from quorumquake.harness.campaigns.fuzz.tally import read_result
 from quorumquake.harness.campaigns.tally import RUNS_IN_MEMORY, kind_of_search, search_folder_at

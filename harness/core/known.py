@@ -7,6 +7,8 @@ from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.core.text import listed
+
 _BUG_REPORT: Final = re.compile(r"https?://\S+?/([^/\s]+)(?:/-)?/(?:issues|pull|merge_requests)/(\d+)(?:[/?#]\S*)?")
 # Different panics can have the same message, such as that of ``Option::unwrap``, so their places in the source remain.
 _VARYING: Final = re.compile(
@@ -44,16 +46,18 @@ class KnownAnomaly(msgspec.Struct, frozen=True):
         return anomaly == self.anomaly and contains(explanation, self.text)
 
 
-class Recognition(msgspec.Struct, frozen=True):
+class Recognition(msgspec.Struct, frozen=True, omit_defaults=True):
     """How an anomaly relates to a finding that ships with quorumquake.
 
     Attributes:
         id: the name of the shipped finding. It never changes.
         title: the bug in a few words.
         link: the bug report, or else the section of docs/findings.md.
-        versions: the versions on which we saw the bug, as a phrase.
+        versions: the versions on which we saw the bug, as a phrase; empty if we have only read of it.
         relation: ``matches`` if the record proves the same cause; only such an anomaly is ever accepted. ``resembles``
             if only the symptom is the same. ``regression`` if it matches, but the tested version may have the fix.
+        read: the releases in whose source we have read its cause, as a phrase.
+        fixed_in: the first version with the fix in each line of releases.
     """
 
     id: str
@@ -61,6 +65,22 @@ class Recognition(msgspec.Struct, frozen=True):
     link: str
     versions: str
     relation: Literal["matches", "resembles", "regression"]
+    read: str = ""
+    fixed_in: tuple[str, ...] = ()
+
+    @property
+    def whereabouts(self) -> str:
+        """A clause, with its leading comma, that says where we saw the bug and where we read its cause."""
+        seen = f"which we saw on {self.versions}" if self.versions else ""
+        read = f"whose cause we read in the source of {self.read}" if self.read else ""
+        return f", {clause}" if (clause := " and ".join(filter(None, (seen, read)))) else ""
+
+    @property
+    def brief(self) -> str:
+        """A short phrase for lists, such as ``resembles tikv#18117, fixed in v7.5.6 and v8.5.2``."""
+        verb = {"matches": "is", "resembles": "resembles", "regression": "may be a regression of"}[self.relation]
+        name = self.id if (label := link_label(self.link)) == self.link else label
+        return f"{verb} {name}, " + (f"fixed in {listed(self.fixed_in)}" if self.fixed_in else "no fix known")
 
     @property
     def sentence(self) -> str:
@@ -69,12 +89,13 @@ class Recognition(msgspec.Struct, frozen=True):
 
     def sentence_on(self, subject: str) -> str:
         """Return ``sentence`` with another subject, such as ``The anomaly false-failure``."""
-        bug = f'"{self.title}" ({self.link}), which we saw on {self.versions}'
+        bug = f'"{self.title}" ({self.link}){self.whereabouts}'
+        fix = f" It is fixed in {listed(self.fixed_in)}." if self.fixed_in else ""
         if self.relation == "matches":
-            return f"{subject} is the known bug {bug}."
+            return f"{subject} is the known bug {bug}.{fix}"
         if self.relation == "regression":
-            return f"{subject} counts as new and may be a regression: it matches {bug}, but that bug has a fix."
-        return f"{subject} counts as new: it resembles {bug}, but the record does not prove the same cause."
+            return f"{subject} counts as new and may be a regression: it matches {bug}, but that bug has a fix.{fix}"
+        return f"{subject} counts as new: it resembles {bug}, but the record does not prove the same cause.{fix}"
 
 
 def link_label(link: str) -> str:

@@ -15,6 +15,7 @@ from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.text import listed
 
 Component = Literal["TiKV", "PD", "client-go", "client-rust", "PostgreSQL"]
+Trials = Literal["runs", "programs"]  # the two sorts of rounds in a search
 
 PAGE: Final = "docs/findings.md"
 _LIST: Final = Path(__file__).parents[2] / "checkers" / "shipped" / "findings.toml"
@@ -29,13 +30,15 @@ class Symptom(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         anomalies: the names that the anomaly may have.
         text: a part of its explanation, or of the last lines of a driver; ``*`` stands for any text.
         fault: a word that the kind or the plan of a fault of the run must have.
-        commit: the value that ``--commit`` must have.
+        commits: the values that ``--commit`` may have; any if there are none.
+        setting: a line of TOML that the settings of the stores must have, if the run has recorded them.
     """
 
     anomalies: tuple[str, ...]
     text: str = ""
     fault: str = ""
-    commit: str = ""
+    commits: tuple[str, ...] = ()
+    setting: str = ""
 
 
 class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -48,11 +51,16 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         section: the anchor of its section in docs/findings.md.
         seen: the versions of the component on which we saw it; none if we have only read of it.
         command: what shows it, as Markdown.
+        drawn_in: the rounds in which ``explore`` can meet it. Each sort needs a proof, or must leave its trigger out.
+        not_drawn: why no round of ``explore`` reports it.
         servers: for a client library, the versions of TiKV with which we saw it.
+        read: the releases in whose source we have read its cause, as a phrase.
         report: the address of the upstream report; empty if we found none.
+        further_reports: the addresses of other reports of the same bug.
         remark: what the table says about other reports, as Markdown.
-        since: the first release that has it; empty if the oldest one that we support has it, or if we do not know.
-        fixed_in: the first version with the fix in each line of releases that has got it.
+        since: the first version with the bug in each line of releases; none if it is older than all that we support,
+            or if we do not know. A line without an entry has the bug if it is newer than all entries.
+        fixed_in: the first version with the fix, in the same form.
         symptom: how it shows in a run; None if no run can show it, or only in a way that many bugs share.
     """
 
@@ -62,10 +70,14 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     section: str
     seen: tuple[str, ...]
     command: str
+    drawn_in: tuple[Trials, ...] = ()
+    not_drawn: str = ""
     servers: tuple[str, ...] = ()
+    read: str = ""
     report: str = ""
+    further_reports: tuple[str, ...] = ()
     remark: str = "none found"
-    since: str = ""
+    since: tuple[str, ...] = ()
     fixed_in: tuple[str, ...] = ()
     symptom: Symptom | None = None
 
@@ -74,30 +86,48 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """The versions on which we saw it, as a phrase without the name of the component."""
         return listed(self.seen) + (f", with {listed(self.servers)}" if self.servers else "")
 
+    @property
+    def link(self) -> str:
+        """The upstream report, or else the section of docs/findings.md."""
+        return self.report or f"{PAGE}#{self.section}"
+
     def affects(self, version: str) -> bool:
         """Return whether a version of the component, or the tag of an image, certainly has the bug."""
         return _parsed(version) is not None and self.is_expected_in(version)
 
     def is_expected_in(self, version: str) -> bool:
         """Return whether the bug is no news in a version. If it has no fix, that holds for ``nightly`` too."""
-        return not self._came_after(version) and (not self.fixed_in or _lacks_fix(version, self.fixed_in))
+        return not _is_before(version, self.since) and (not self.fixed_in or _is_before(version, self.fixed_in))
 
-    def _came_after(self, version: str) -> bool:
-        tested, first = _parsed(version), _parsed(self.since)
-        return tested is not None and first is not None and _numbers(tested) < _numbers(first)
+    def spares(self, version: str) -> bool:
+        """Return whether a version certainly lacks the bug, because it is too old or has the fix."""
+        tested = _parsed(version)
+        if tested is None or self.is_expected_in(version):
+            return False
+        if _is_before(version, self.since):
+            return True
+        fix = _entry_for(tested, self.fixed_in)
+        is_preview = "-" in tested[0] and not (tested[4] and fix[4])
+        return not is_preview or _numbers(tested) > _numbers(fix)
 
-    def resemblance(self) -> Recognition:
-        """Return the label of an anomaly that has only the symptom of this finding."""
-        versions = f"{self.component} {self.versions}"
-        return Recognition(self.id, self.title, self.report or f"{PAGE}#{self.section}", versions, "resembles")
+    def resemblance(self, versions: Sequence[str] = ()) -> Recognition | None:
+        """Return the label of an anomaly that has only the symptom; None if none of these versions can have the bug."""
+        return None if versions and all(map(self.spares, versions)) else self._label("resembles")
 
-    def match(self, versions: Sequence[str]) -> Recognition:
+    def match(self, versions: Sequence[str]) -> Recognition | None:
         """Return the label of an anomaly whose record proves this cause, on these versions of the component.
 
-        If the bug has a fix, the anomaly is known only if each version certainly lacks it.
+        If the bug has a fix, the anomaly is known only if each version certainly lacks it. Versions that are all older
+        than the bug get no label.
         """
-        is_known = not self.fixed_in or all(_lacks_fix(each, self.fixed_in) for each in versions or [""])
-        return msgspec.structs.replace(self.resemblance(), relation="matches" if is_known else "regression")
+        new_enough = [each for each in versions or [""] if not _is_before(each, self.since)]
+        if not new_enough:
+            return None
+        return self._label("matches" if all(map(self.is_expected_in, new_enough)) else "regression")
+
+    def _label(self, relation: Literal["matches", "resembles", "regression"]) -> Recognition:
+        seen, read = (f"{self.component} {each}" if each else "" for each in (self.versions, self.read))
+        return Recognition(self.id, self.title, self.link, seen, relation, read, self.fixed_in)
 
 
 @cache
@@ -107,17 +137,22 @@ def shipped_findings() -> Mapping[str, ShippedFinding]:
     return {each.id: each for each in msgspec.convert(content["finding"], list[ShippedFinding])}
 
 
-def _lacks_fix(version: str, fixed_in: Sequence[str]) -> bool:
-    """Return whether a version is certainly older than the fix in its line of releases, or else than the newest fix."""
+def _is_before(version: str, firsts: Sequence[str]) -> bool:
+    """Return whether a version is certainly older than a change. ``firsts`` has its first version in each line."""
     tested = _parsed(version)
-    if tested is None:
+    if tested is None or not firsts:
         return False
-    fixes = [found for found in map(_VERSION.fullmatch, fixed_in) if found]
-    fix = max([each for each in fixes if each.group(1, 2) == tested.group(1, 2)] or fixes, key=_numbers)
-    if tested[4] and fix[4]:
-        return tested[4] < fix[4]
-    # Many nightly builds share a version, such as 9.0.0-beta.2. So a preview of the fixed release may have the fix.
-    return _numbers(tested) < _numbers(fix)
+    first = _entry_for(tested, firsts)
+    if tested[4] and first[4]:
+        return tested[4] < first[4]
+    # Many nightly builds share a version, such as 9.0.0-beta.2. So a preview of that release may have the change.
+    return _numbers(tested) < _numbers(first)
+
+
+def _entry_for(tested: re.Match[str], firsts: Sequence[str]) -> re.Match[str]:
+    """Return the entry in the tested line of releases, or else the newest one."""
+    entries = [found for found in map(_parsed, firsts) if found]
+    return max([each for each in entries if each.group(1, 2) == tested.group(1, 2)] or entries, key=_numbers)
 
 
 def _parsed(version: str) -> re.Match[str] | None:

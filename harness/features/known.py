@@ -12,7 +12,8 @@ import msgspec
 from msgspec.structs import replace
 
 from quorumquake.checkers.known import accept
-from quorumquake.checkers.shipped.runs import RunRecord, acceptable_anomalies, acceptable_findings, recognise_anomaly
+from quorumquake.checkers.shipped.record import RunRecord
+from quorumquake.checkers.shipped.runs import acceptable_anomalies, acceptable_findings, recognise_anomaly
 from quorumquake.harness.check.stored_run import read_description
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -55,10 +56,9 @@ class Known(Feature):
             raise UsageError("--fail-fast does not go together with --known: it would end the run at a known anomaly")
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        if (results.anomalies() or results.broken_rules()) and (versions := _tested_versions(self.spec, case.folder)):
-            record = RunRecord(
-                case.history, versions, self.spec.commit, has_other_library=self.spec.library is not None
-            )
+        if (results.anomalies() or results.broken_rules()) and (
+            record := _record_of(self.spec, case, results)
+        ).versions:
 
             def labelled(anomaly: Anomaly) -> Anomaly:
                 return replace(anomaly, recognition=recognise_anomaly(anomaly, record, self._shipped) or msgspec.UNSET)
@@ -76,7 +76,7 @@ class Known(Feature):
         if labels := list(
             dict.fromkeys((each.name, each.recognised) for each in results.anomalies() if each.recognised)
         ):
-            title, gist = "Bugs that we have seen before", "these anomalies still count"
+            title, gist = "Known bugs", "these anomalies still count"
             sections.append(
                 Section("shipped", title, gist, _LABELS, {"labels": labels}, "after anomalies", is_open=True)
             )
@@ -91,22 +91,40 @@ class _Store(msgspec.Struct):
 
 
 class _Described(msgspec.Struct):
-    """The versions in the description of a cluster. One in Docker has its stores by name, and others have a list."""
+    """The facts in the description of a cluster. One in Docker has its stores by name, and others have a list."""
 
     pd_version: str = ""
     stores: dict[str, str] | list[_Store] = []
     client: str = ""
+    nodes: dict[str, str] = {}
+    advertised: dict[str, str] = {}
+    settings: dict[str, list[str]] = {}
 
 
-def _tested_versions(spec: RunSpec, folder: RunFolder | None) -> dict[str, list[str]]:
+def _record_of(spec: RunSpec, case: CheckCase, results: Results) -> RunRecord:
+    described = _Described()
+    with contextlib.suppress(msgspec.ValidationError):
+        described = msgspec.convert(case.folder and read_description(case.folder), _Described)
+    return RunRecord(
+        case.history,
+        _tested_versions(spec, described),
+        spec.commit,
+        has_other_library=spec.library is not None,
+        folder=case.folder,
+        addresses={
+            node: (address, described.advertised.get(node, address)) for node, address in described.nodes.items()
+        },
+        settings=described.settings.get("tikv", ()),
+        broken_rules=results.rules.broken if results.rules else (),
+    )
+
+
+def _tested_versions(spec: RunSpec, described: _Described) -> dict[str, list[str]]:
     """Return the versions of each real component of a run. An empty text stands for an unknown version."""
     if spec.server.startswith("PostgreSQL") and spec.isolation == "serializable":
         return {"PostgreSQL": [spec.server.partition(" ")[2]]}
     if not spec.uses_library:
         return {}
-    described = _Described()
-    with contextlib.suppress(msgspec.ValidationError):
-        described = msgspec.convert(folder and read_description(folder), _Described)
     stores = described.stores
     of_stores = list(stores.values()) if isinstance(stores, dict) else [each.version for each in stores]
     upgraded = spec.releases[1:]

@@ -17,6 +17,7 @@ from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
 from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s
+from quorumquake.harness.campaigns.rounds.left_out import leave_out_triggers
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
 from quorumquake.harness.campaigns.rounds.release import oldest
 from quorumquake.harness.campaigns.rounds.source import Rounds
@@ -74,12 +75,15 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
         usable, common = survey(machines, sample)
         tally.nemeses, tally.outages = common.nemeses, common.outages
+        on_known_bugs = leave_out_triggers(tally, common.version)
         if folder is None:
             folder = new_folder(tally.seed, typed)
             stack.enter_context(reserved(folder))
         write_tally(folder, tally)
         say(f"exploring on {count(len(usable), 'Docker engine')}, seed {tally.seed}, recording to {folder}")
         say(f"faults to draw from: {', '.join(tally.nemeses) or 'none'}")
+        for sentence in on_known_bugs:
+            say(sentence)
         if corpus:
             say(f"the corpus {options.corpus} has {count(len(corpus.rounds), 'round')} of earlier searches")
         codes = []

@@ -49,7 +49,8 @@ _IN_EVERY_ROUND: Final = {"cluster": NEW_IN_DOCKER, "deep": True, "vary-settings
 _CLIENT_KILL_EVERY_S: Final = 30
 # The search judges a release of TiKV. Each round would meet the same mistakes of client-go (docs/findings.md), and
 # they cannot hide anything in another program.
-_OF_PROGRAMS: Final = {"client-anomalies": "ignore", "without": ("open-reverse-scan",), "extremes": True}
+_OF_PROGRAMS: Final = {"client-anomalies": "ignore", "extremes": True}
+_NOT_IN_PROGRAMS: Final = ("open-reverse-scan",)
 
 
 class RoundOrder(msgspec.Struct, frozen=True):
@@ -206,6 +207,7 @@ def _run_programs(order: RoundOrder, scratch: str) -> Round:
     options["broken-rules"] = order.given.get("broken-rules", "report")
     options.pop("no-keep-data", None)  # programs keep none
     options |= {"seed": order.recipe.seed, "time-limit": float(order.length_s), "out": scratch}
+    options["without"] = (*_NOT_IN_PROGRAMS, *order.recipe.without)
     try:
         outcome = ProgramTrial(None, _OF_PROGRAMS | options, order.accepted, will_move=True).carry_out()
     except Exception as error:  # noqa: BLE001 (the other rounds go on)

@@ -14,6 +14,7 @@ from quorumquake.harness.campaigns.loop import Counted, Source, WorkerFailure
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
 from quorumquake.harness.campaigns.rounds.draw import draw_next, next_length_s
 from quorumquake.harness.campaigns.rounds.guide import Guide, new_states
+from quorumquake.harness.campaigns.rounds.left_out import without_triggers
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, fitted_length, run_round
 from quorumquake.harness.campaigns.rounds.summary import anomaly_groups, deserves_folder, why_no_data
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
@@ -26,8 +27,10 @@ from quorumquake.harness.history.kept_data import keep_no_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.nemesis.registry import FAILPOINTS
 from quorumquake.reports.console import say
+from quorumquake.reports.known import entries_of
 from quorumquake.reports.many_runs import verdict_of
 
+_SENTENCE: Final = 600  # characters
 _FAILED_STARTS: Final = 3  # in a row; then a machine gets no further round
 
 
@@ -68,7 +71,7 @@ class Rounds(Source[RoundResult]):
         """Draw and announce the next round."""
         tally = self._tally
         corpus = self._corpus.rounds if self._corpus else ()
-        recipe = draw_next(tally, list(self._running.values()), corpus, self._version)
+        recipe = without_triggers(draw_next(tally, list(self._running.values()), corpus, self._version), tally)
         length_s = self._length_s or next_length_s(tally.rounds)
         scratch = None if worker.address else str(self._folder)
         groups = anomaly_groups(tally.rounds)
@@ -141,5 +144,10 @@ class Rounds(Source[RoundResult]):
         say(f"round {ended.number}: {verdict_of(ended.code)}; {faults}, {states}")
         for finding in ended.findings:
             say(f"  {finding.name}: {printable(finding.summary)}")
+            if finding.recognised:
+                say(f"  {printable(finding.recognised.sentence, _SENTENCE)}")
+        for entry in entries_of([ended.known]):
+            if entry.covers:
+                say(f"  accepted: {entry.name}")
         if ended.folder:
             say(f"  kept in {self._folder / ended.folder}")

@@ -78,6 +78,7 @@ def summarise_search(folder: Path, tally: RoundsTally, code: ExitCode, *, interr
         messages=sum(each.messages for each in rounds),
         rule_checks=sum(each.rule_checks for each in rounds),
         progress=progress,
+        left_out=tally.left_out,
     )
 
 

@@ -11,6 +11,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.fault_table import OUTAGE
+from quorumquake.reports.rounds import LeftOut
 
 PROGRAMS: Final = "fuzz"  # stands for the workload in a round that runs the programs of ``fuzz``
 
@@ -26,6 +27,7 @@ class Recipe(msgspec.Struct, frozen=True):
         options: the drawn options of ``quorumquake run``, as a user would write them.
         workload_options: the drawn options of the workload.
         focus: the only kind of Raft fault in a focused round, or the name of its outage; otherwise empty.
+        without: the kinds of steps that its programs leave out, because of known bugs.
     """
 
     workload: str
@@ -34,6 +36,7 @@ class Recipe(msgspec.Struct, frozen=True):
     options: dict[str, Any] = {}
     workload_options: dict[str, Any] = {}
     focus: str = ""
+    without: tuple[str, ...] = ()
 
     def choices(self) -> list[str]:
         """Return the drawn options as phrases, such as ``--commit async`` and ``accounts=40``."""
@@ -99,6 +102,7 @@ class RoundsTally(Tally):
         outages_drawn: how many of the drawn rounds have one.
         follow_ups: for the label of a broken rule, the numbers of the rounds that were drawn to show its harm.
         banks_added: how many rounds were drawn to give the bank its share of the time.
+        left_out: the triggers of known bugs that it does not draw.
     """
 
     rounds: list[Round] = msgspec.field(default_factory=list)
@@ -109,3 +113,4 @@ class RoundsTally(Tally):
     outages_drawn: int = 0
     follow_ups: dict[str, list[int]] = msgspec.field(default_factory=dict)
     banks_added: Count = 0
+    left_out: list[LeftOut] = msgspec.field(default_factory=list)

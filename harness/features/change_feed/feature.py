@@ -10,6 +10,7 @@ from typing import Any, Final, cast
 
 from quorumquake.checkers.feed.checker import FeedChecker
 from quorumquake.checkers.kinds import BANK
+from quorumquake.checkers.shipped.feed_panics import feed_panic_notes
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
@@ -62,7 +63,7 @@ class FeedWatch(Feature):
             raise UsageError(f"--change-feed follows the keys below qq/WORKLOAD/RUN/, and {spec.workload} has others")
 
     def notes(self) -> list[str]:
-        return _known_panics(self.spec.releases) if self.spec.cluster_choice.owned else [NOTE]
+        return feed_panic_notes(self.spec.releases) if self.spec.cluster_choice.owned else [NOTE]
 
     # The subscriber.
 
@@ -70,7 +71,7 @@ class FeedWatch(Feature):
     async def during_run(self) -> AsyncIterator[None]:
         run = self.run
         choice = self.spec.cluster_choice
-        for warning in _known_panics(_store_versions(run.cluster.describe())):
+        for warning in feed_panic_notes(_store_versions(run.cluster.describe())):
             run.warn(warning)
         async with contextlib.AsyncExitStack() as stack:
             record = FeedRecord(prefix_of(run.workload), self._open_record())
@@ -166,12 +167,6 @@ class FeedWatch(Feature):
         from quorumquake.reports.feed import feed_sections  # noqa: PLC0415 (slow, and a check does not need it)
 
         return feed_sections(results)
-
-
-def _known_panics(versions: Iterable[str]) -> list[str]:
-    from quorumquake.cluster.tikv.feed_panics import feed_panic_notes  # noqa: PLC0415 (a check imports no cluster)
-
-    return feed_panic_notes(versions)
 
 
 def _store_versions(described: Mapping[str, Any]) -> list[str]:

@@ -47,5 +47,43 @@ def test_an_entry_is_complete(finding):
     sentence = finding.resemblance().sentence
     assert all(words in sentence for words in (finding.title, finding.report or finding.section, *finding.seen))
     assert set(finding.symptom.anomalies if finding.symptom else ()) <= set(anomaly_names())
-    for fix in finding.fixed_in:  # it must be readable as a version
-        assert replace(finding, fixed_in=(fix,)).match(["0.0.0"]).relation == "matches"
+    for fix in (*finding.since, *finding.fixed_in):  # it must be readable as a version
+        assert replace(finding, since=(), fixed_in=(fix,)).affects("0.0.0")
+
+
+SUPPORTED = [
+    f"v{line}.{patch}"
+    for line, patches in {"7.5": 8, "7.6": 1, "8.0": 1, "8.1": 3, "8.4": 1, "8.5": 8}.items()
+    for patch in range(patches)
+]
+
+
+@pytest.mark.parametrize(
+    ("name", "spans"),
+    [
+        ("read-index-panic", ["7.5.5 7.5.7", "8.1.2 8.1.2", "8.5.0 8.5.7"]),
+        ("full-disk-snapshot-panic", ["7.5.0 8.5.7"]),
+        ("skipped-one-phase-lock", ["7.5.0 7.5.5", "7.6.0 8.5.1"]),
+        ("unpersisted-apply-panic", ["8.1.0 8.5.1"]),
+        ("unprotected-rollback", ["7.5.0 7.5.1", "7.6.0 7.6.0"]),
+        ("safe-ts-of-destroyed-peer", []),
+    ],
+)
+def test_the_releases_of_a_bug_are_those_whose_source_has_it(name, spans):
+    finding = shipped_findings()[name]
+    having = [tag for tag in SUPPORTED if any(span[:5] <= tag[1:] <= span[6:] for span in spans)]
+    assert list(filter(finding.affects, SUPPORTED)) == having
+    assert [tag for tag in SUPPORTED if not finding.spares(tag)] == having
+
+
+@pytest.mark.parametrize("version", ["", "nightly", "8.5.2-alpha"])
+def test_an_unclear_version_neither_has_nor_lacks_a_fixed_bug(version):
+    finding = shipped_findings()["unpersisted-apply-panic"]
+    assert not finding.affects(version)
+    assert not finding.spares(version)
+
+
+def test_during_an_upgrade_one_release_with_the_bug_is_enough_for_a_resemblance():
+    finding = shipped_findings()["unpersisted-apply-panic"]
+    assert finding.resemblance(["8.5.1", "v8.5.4"])
+    assert finding.resemblance(["7.5.7", "v8.5.4"]) is None

@@ -1,0 +1,120 @@
+"""Proves the causes of known panics of a store in a run.
+
+A proof needs the panic's message, its source file, and a record of what provoked it at that store and in that region.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from quorumquake.checkers.shipped.record import RunRecord
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.fault_table import kind_row
+from quorumquake.harness.history.server_exits import DISK_FULL
+from quorumquake.harness.history.traced_request import TracedRequest
+
+_NODE: Final = re.compile(r"the server (\S+) ")
+_LOGGED_AT: Final = re.compile(r"\d{4}/\d\d/\d\d [\d:.]+ [+-][\d:]+")
+_FILE: Final = re.compile(r'(?:\[location=|"location":")([^]":]+):\d+')
+_CONTEXT_REGION: Final = re.compile(r"\bregion_id=>(\d+)")  # releases up to 8.5 log no context
+_LOGGED_REGION: Final = re.compile(r'\bregion_id(?:=|":"?)(\d+)')
+
+_NO_READ_INDEX: Final = '"assertion failed: read.read_index.is_some()"'
+_OF_PEERS: Final = "components/raftstore/src/store/peer.rs"
+_NO_SNAPSHOT: Final = re.compile(r"unexpected error: .{,200}failed to get snapshot after 5 times.{,60}region_id: (\d+)")
+_OF_RAFT: Final = re.compile(r"raft[^/]*/(?:[0-9a-f]+/)?src/raft\.rs$")
+_FAILED_SNAPSHOT: Final = "failed to generate snap"
+_ATTEMPTS: Final = 5  # of a leader to write a snapshot
+
+_JUST_BEFORE: Final = 10 * SECOND  # a store prints its backtrace before it ends, and its disk may hold it up
+_LONGEST_READ: Final = 60 * SECOND
+_BROKE: Final = re.compile(r"code = Unavailable|\bEOF\b")
+_NEVER_LEFT: Final = re.compile(r"no available connections|connection error|connection refused")
+
+
+class _Panic(NamedTuple):
+    """The store that panicked, when it ended in ns of the history, and the source file of the panic."""
+
+    node: str
+    time: int
+    file: str
+
+
+def _panic_of(anomaly: Anomaly) -> _Panic | None:
+    node, file = _NODE.search(anomaly.explanation), _FILE.search(anomaly.explanation)
+    return _Panic(node[1], anomaly.end_ns, file[1]) if node and file and anomaly.end_ns is not None else None
+
+
+def lost_read_index(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether the store still held a follower read at read committed in the region when it panicked.
+
+    The bug needs a second read in that region. If the panic names no region, such a pair must identify one.
+    """
+    panic = _panic_of(anomaly)
+    if panic is None or panic.file != _OF_PEERS or _NO_READ_INDEX not in anomaly.explanation or not record.trace:
+        return False
+    addresses = record.addresses.get(panic.node, ())
+    recent = record.trace.between(panic.time - _LONGEST_READ, panic.time)
+    held = _held_reads([each for each in recent if each.store in addresses], panic.time)
+    regions = {each.region for each in held if "read-committed" in each.modes}
+    if named := _CONTEXT_REGION.search(anomaly.explanation):
+        return int(named[1]) in regions
+    reads = Counter(each.region for each in held)
+    return any(reads[region] > 1 for region in regions)
+
+
+def _held_reads(requests: Sequence[TracedRequest], end: int) -> list[TracedRequest]:
+    """Return the follower reads among the requests to a store that it had not answered when it ended."""
+    last_served = max(
+        (each.sent for each in requests if each.answer and not _failed(each) and each.answer.time < end),
+        default=end - _LONGEST_READ,
+    )
+
+    def is_held(read: TracedRequest) -> bool:
+        answer = read.answer
+        if answer is None:  # its client ended first
+            return read.sent >= end - _JUST_BEFORE
+        if answer.error != "NoAnswer" or answer.time < end - _JUST_BEFORE or _NEVER_LEFT.search(answer.detail):
+            return False
+        # A store keeps a read whose client has given up. But a broken connection may be of its previous process.
+        return not _BROKE.search(answer.detail) or last_served <= answer.time
+
+    return [each for each in requests if "replica-read" in each.modes and is_held(each)]
+
+
+def _failed(request: TracedRequest) -> bool:
+    return request.answer is not None and request.answer.error in ("NoAnswer", "NotSent")
+
+
+def wrote_snapshot_to_full_disk(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether a fault had filled the store's disk, and its log blames that for the region's last snapshots."""
+    panic = _panic_of(anomaly)
+    message, logged_at = _NO_SNAPSHOT.search(anomaly.explanation), _LOGGED_AT.search(anomaly.explanation)
+    if not (panic and message and logged_at and record.folder and _OF_RAFT.search(panic.file)):
+        return False
+    filled = (each for each in record.faults if kind_row(each.kind).disk == "fills" and panic.node in each.targets)
+    if not any(each.verified and each.start_ns <= panic.time <= each.end_ns + _JUST_BEFORE for each in filled):
+        return False
+    try:
+        with (record.folder.logs / f"{panic.node}.log").open(encoding="utf-8", errors="replace") as log:
+            failures = _failed_snapshots(log, message[1], logged_at[0])
+    except OSError:
+        return False
+    return len(failures) >= _ATTEMPTS and all(map(DISK_FULL.search, failures[-_ATTEMPTS:]))
+
+
+def _failed_snapshots(log: Iterable[str], region: str, panic_logged_at: str) -> list[str]:
+    """Return the lines on failed snapshots of a region since the previous panic; none if the log lacks this panic."""
+    failures: list[str] = []
+    for line in log:
+        if _FAILED_SNAPSHOT in line and region in _LOGGED_REGION.findall(line):
+            failures.append(line)
+        elif "FATAL" in line:
+            if panic_logged_at in line:
+                return failures
+            failures = []
+    return []

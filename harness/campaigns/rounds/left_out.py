@@ -1,0 +1,166 @@
+"""Leaves the triggers of known bugs out of a search with ``--only-new``, if no record could prove their causes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from msgspec.structs import replace
+
+from quorumquake.checkers.shipped.feed_panics import FEED_PANICS
+from quorumquake.harness.campaigns.rounds.choices import API_VERSION, SMALL_LIMITS, WEAK_READS, beyond_driver
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, RoundsTally
+from quorumquake.harness.config.option_types import MIXED
+from quorumquake.harness.config.options import SERVERS
+from quorumquake.harness.core.shipped import Trials, shipped_findings
+from quorumquake.reports.rounds import LeftOut
+
+_FEED: Final = "change-feed"
+_RUNS: Final[tuple[Trials, ...]] = ("runs",)
+_PROGRAMS: Final[tuple[Trials, ...]] = ("programs",)
+
+
+class Trigger(NamedTuple):
+    """What provokes a known bug, and how a round avoids that.
+
+    Attributes:
+        finding: the id of the bug.
+        what: the trigger as a phrase.
+        trials: the sorts of rounds that leave it out.
+        when: a round has the trigger if each of these options has one of these values.
+        instead: the changes of one option that remove it, the mildest first. None takes the option's default.
+        workload: the only workload that has the trigger; empty for all.
+        limit: a name of ``--small-limits`` to leave out.
+        steps: the kinds of steps to leave out of programs.
+        outage: the turn to leave out.
+    """
+
+    finding: str
+    what: str
+    trials: tuple[Trials, ...]
+    when: Mapping[str, Sequence[Any]] = {}
+    instead: Mapping[str, Any] = {}
+    workload: str = ""
+    limit: str = ""
+    steps: tuple[str, ...] = ()
+    outage: str = ""
+
+    def concerns(self, workload: str) -> bool:
+        """Return whether a round of this workload, or of programs, can have the trigger."""
+        return ("programs" if workload == PROGRAMS else "runs") in self.trials and self.workload in ("", workload)
+
+    def is_in(self, options: Mapping[str, Any]) -> bool:
+        """Return whether these options have the trigger."""
+        return bool(self.when) and all(options.get(name) in values for name, values in self.when.items())
+
+
+# A change that removes one trigger never brings an earlier one back.
+TRIGGERS: Final = (
+    *(Trigger(name, "the change feed", (*_RUNS, *_PROGRAMS), {_FEED: (True,)}, {_FEED: False}) for name in FEED_PANICS),
+    Trigger(
+        "unprotected-rollback",
+        "optimistic transactions in workloads",
+        _RUNS,
+        {"locks": ("optimistic", MIXED)},
+        {"locks": "pessimistic"},
+    ),
+    Trigger("unprotected-rollback", "repeated requests in programs", _PROGRAMS, steps=("lose", "repeat")),
+    Trigger(
+        "feed-stale-old-value",
+        "the change feed beside pessimistic locks",
+        _RUNS,
+        {_FEED: (True,), "locks": ("pessimistic", "fair", MIXED)},
+        {"locks": "optimistic", _FEED: False},
+    ),
+    Trigger("feed-stale-old-value", "the change feed in programs", _PROGRAMS, {_FEED: (True,)}, {_FEED: False}),
+    Trigger(
+        "skipped-one-phase-lock",
+        "one-phase commits in weak-reads",
+        _RUNS,
+        {"commit": ("one-phase", MIXED)},
+        {"commit": "async"},
+        WEAK_READS,
+    ),
+    Trigger("safe-ts-of-destroyed-peer", "API version 2", _RUNS, {API_VERSION: (2,)}, {API_VERSION: None}),
+    # A run proves this panic and goes on, but any crash ends a round of programs.
+    Trigger(
+        "read-index-panic",
+        "follower reads at read committed in programs",
+        _PROGRAMS,
+        steps=("read-committed-follower",),
+    ),
+    Trigger("hidden-lock", "--small-limits memory-locks in programs", _PROGRAMS, limit="memory-locks"),
+    Trigger("pd-leader-hangs", "the outage in which PD's disk hangs", _RUNS, outage="PD's disk hangs"),
+    # Each cluster in Docker turns this off by itself.
+    Trigger(
+        "unpersisted-apply-panic",
+        "applying unpersisted entries, unless --kv-config asks for that",
+        (*_RUNS, *_PROGRAMS),
+    ),
+)
+
+
+def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
+    """Decide what a search leaves out, note that in its tally, and return sentences for the user.
+
+    ``version`` is the one that TiKV reports; by default its tag counts.
+    """
+    given = tally.given
+    versions = [version or given.get("version", SERVERS["version"].default), *filter(None, [given.get("upgrade-to")])]
+    tally.left_out = []
+    warnings = []
+    avoided: list[Trigger] = []
+    for trigger in TRIGGERS if given.get("only-new") else ():
+        bug = shipped_findings()[trigger.finding]
+        if not any(map(bug.is_expected_in, versions)) or (tally.workload and not trigger.concerns(tally.workload)):
+            continue
+        entry = LeftOut(trigger.what, bug.id, bug.title, bug.link, bug.fixed_in)
+        if _is_asked_for(trigger, given, avoided):
+            warnings.append(f"your options ask for {entry.phrase}, so that known bug can fail the search")
+        elif not trigger.outage or trigger.outage in tally.outages:
+            avoided.append(trigger)
+            tally.left_out.append(entry)
+            tally.outages = tuple(name for name in tally.outages if name != trigger.outage)
+    untested = "; ".join(each.phrase for each in tally.left_out)
+    return [f"untested, because of known bugs: {untested}", *warnings] if untested else warnings
+
+
+def without_triggers(recipe: Recipe, tally: RoundsTally) -> Recipe:
+    """Return a drawn round without the triggers that its search leaves out. The user's own options stay."""
+    left_out = {(each.finding, each.trigger) for each in tally.left_out}
+    triggers = [each for each in TRIGGERS if (each.finding, each.what) in left_out and each.concerns(recipe.workload)]
+    options = recipe.options
+    for position, trigger in enumerate(triggers):
+        if trigger.is_in(options | tally.given):
+            options = _avoiding(trigger, options, tally.given, triggers[:position])
+        if trigger.limit in (limits := _limits(options)):
+            options = _changed(
+                options, SMALL_LIMITS, ",".join(each for each in limits if each != trigger.limit) or None
+            )
+    return replace(recipe, options=options, without=tuple(kind for each in triggers for kind in each.steps))
+
+
+def _is_asked_for(trigger: Trigger, given: Mapping[str, Any], earlier: Sequence[Trigger]) -> bool:
+    """Return whether the user's options leave a round no way to avoid the trigger."""
+    provoking = {name: values[0] for name, values in trigger.when.items()}
+    beside = [each for each in earlier if set(each.trials) & set(trigger.trials)]
+    return trigger.is_in({**_avoiding(trigger, provoking, given, beside), **given}) or trigger.limit in _limits(given)
+
+
+def _avoiding(
+    trigger: Trigger, options: dict[str, Any], given: Mapping[str, Any], earlier: Sequence[Trigger]
+) -> dict[str, Any]:
+    """Return the options after the mildest change that the user, the driver and the earlier triggers allow."""
+    lacking = beyond_driver(given)
+    possible = [(name, value) for name, value in trigger.instead.items() if name not in given and value not in lacking]
+    changed = [_changed(options, name, value) for name, value in possible]
+    sound = [each for each in changed if not any(other.is_in({**each, **given}) for other in earlier)]
+    return (sound or [options])[0]
+
+
+def _changed(options: Mapping[str, Any], name: str, value: Any) -> dict[str, Any]:
+    return {key: each for key, each in {**options, name: value}.items() if each is not None}
+
+
+def _limits(options: Mapping[str, Any]) -> list[str]:
+    return [name for name in (options.get(SMALL_LIMITS) or "").split(",") if name]

@@ -1,0 +1,174 @@
+"""A search with ``--only-new`` proves each known bug that it can draw, or leaves its trigger out and says so."""
+
+import json
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from quorumquake.checkers.shipped.programs import PROVABLE
+from quorumquake.checkers.shipped.runs import acceptable_findings
+from quorumquake.harness.campaigns.rounds import one_round
+from quorumquake.harness.campaigns.rounds.draw import draw_next, usual_nemeses
+from quorumquake.harness.campaigns.rounds.left_out import TRIGGERS, leave_out_triggers, without_triggers
+from quorumquake.harness.campaigns.rounds.outages import TURNS
+from quorumquake.harness.campaigns.rounds.source import Rounds
+from quorumquake.harness.campaigns.rounds.summary import summarise_search
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, RoundsTally
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.shipped import shipped_findings
+from quorumquake.harness.core.steps import KINDS
+from quorumquake.reports.console import as_json
+from quorumquake.reports.fuzz_result import FuzzResult
+from quorumquake.reports.rounds import rounds_overview, rounds_text
+
+
+@pytest.mark.parametrize("finding", shipped_findings().values(), ids=shipped_findings())
+def test_each_bug_that_a_search_can_draw_has_a_proof_or_is_left_out(finding):
+    assert bool(finding.drawn_in) != bool(finding.not_drawn), "say where a search can draw it, or why it cannot"
+    proved = {"runs": acceptable_findings(), "programs": PROVABLE}
+    left_out = {trials for each in TRIGGERS if each.finding == finding.id for trials in each.trials}
+    assert [trials for trials in finding.drawn_in if finding.id not in proved[trials] and trials not in left_out] == []
+
+
+def test_triggers_name_what_exists():
+    for each in TRIGGERS:
+        assert set(each.trials) <= set(shipped_findings()[each.finding].drawn_in)
+        assert set(each.steps) <= KINDS
+        assert each.outage in ("", *TURNS)
+
+
+def search(version, workload=None, rounds=60, **given):
+    """Return the tally of a search whose rounds were all valid, and its first sentences."""
+    given = {"version": version, "only-new": True} | {name.replace("_", "-"): value for name, value in given.items()}
+    tally = RoundsTally(3, workload, given, nemeses=usual_nemeses(), outages=tuple(TURNS))
+    said = leave_out_triggers(tally)
+    for number in range(1, rounds + 1):
+        tally.rounds.append(Round(number, without_triggers(draw_next(tally), tally), ExitCode.VALID, testing_s=90))
+    return tally, " ".join(said)
+
+
+def drawn(tally, *options, workload=None):
+    recipes = [each.recipe for each in tally.rounds if workload in (None, each.recipe.workload)]
+    return {tuple((each.options | tally.given).get(name) for name in options) for each in recipes}
+
+
+def test_the_default_release_keeps_all_that_has_a_proof():
+    tally, said = search("v8.5.4")
+    assert {each.finding for each in tally.left_out} == {
+        "feed-stale-old-value",
+        "read-index-panic",
+        "hidden-lock",
+        "pd-leader-hangs",
+    }
+    assert "pd#10746" in said
+    assert {locks for feed, locks in drawn(tally, "change-feed", "locks") if feed} == {"optimistic"}
+    assert {("pessimistic",), ("fair",)} <= drawn(tally, "locks")
+    assert drawn(tally, workload="weak-reads")
+    assert (2,) in drawn(tally, "api-version")
+    assert set(TURNS) - set(tally.outages) == {"PD's disk hangs"}
+    for each in tally.rounds:
+        assert each.recipe.without == (("read-committed-follower",) if each.recipe.workload == PROGRAMS else ())
+
+
+def test_without_the_option_the_draw_is_unchanged():
+    tally, said = search("v7.5.0", only_new=False, rounds=20)
+    plain = RoundsTally(3, None, tally.given, nemeses=usual_nemeses(), outages=tuple(TURNS))
+    for each in tally.rounds:
+        assert draw_next(plain) == each.recipe
+        plain.rounds.append(each)
+    assert (said, tally.left_out) == ("", [])
+
+
+@pytest.mark.parametrize(
+    ("having", "lacking", "workload", "option", "values"),
+    [
+        ("v8.1.2", "v8.5.2", "weak-reads", "commit", {"one-phase", "mixed"}),
+        ("v7.5.1", "v7.5.2", "bank", "locks", {"optimistic", "mixed"}),
+        ("v8.5.3", "v8.5.4", "bank", "change-feed", {True}),
+        ("v7.5.5", "v7.5.6", "bank", "change-feed", {True}),
+        ("nightly", "v8.5.7", "raw", "api-version", {2}),
+    ],
+)
+def test_only_a_release_with_the_bug_loses_its_trigger(having, lacking, workload, option, values):
+    def triggers(version, **given):
+        return {value for (value,) in drawn(search(version, workload, 20, **given)[0], option)} & values
+
+    assert not triggers(having)
+    assert triggers(lacking)
+    assert not triggers(lacking, upgrade_to=having)
+
+
+def test_the_guide_does_not_wait_for_an_api_version_that_is_left_out():
+    workloads = [each.recipe.workload for each in search("nightly")[0].rounds]
+    assert 0 < workloads.count("raw") < len(workloads) / 5
+
+
+def test_two_triggers_do_not_bring_each_other_back():
+    tally, _ = search("v7.5.0", "bank", 20)
+    assert not any(feed or locks in ("optimistic", "mixed") for feed, locks in drawn(tally, "change-feed", "locks"))
+
+
+def test_a_limit_is_left_out_only_of_programs():
+    tally, _ = search("v8.5.4", rounds=0)
+    both = {"small-limits": "caches,memory-locks"}
+    assert without_triggers(Recipe(PROGRAMS, 1, options=both), tally).options == {"small-limits": "caches"}
+    assert without_triggers(Recipe("bank", 1, options=both), tally).options == both
+
+
+@pytest.mark.parametrize(
+    ("version", "given", "left"),
+    [
+        ("v8.5.4", {"change_feed": True}, {(True, "optimistic")}),
+        ("v8.5.4", {"locks": "fair"}, {(False, "fair")}),
+        ("v8.5.4", {"change_feed": True, "locks": "fair"}, None),
+        ("v7.5.0", {"change_feed": True}, None),  # optimistic locks are no way out
+    ],
+)
+def test_a_trigger_that_the_user_asks_for_stays_and_is_not_called_untested(version, given, left):
+    tally, said = search(version, "bank", 15, **given)
+    is_untested = "feed-stale-old-value" in {each.finding for each in tally.left_out}
+    assert (is_untested, "can fail the search" in said) == (left is not None, left is None)
+    assert left in (None, drawn(tally, "change-feed", "locks"))
+
+
+def test_programs_do_not_get_the_steps_that_are_left_out(monkeypatch, tmp_path):
+    asked = []
+    monkeypatch.setattr(one_round.ProgramTrial, "carry_out", lambda trial: asked.append(trial.options) or 1 / 0)
+    recipe = without_triggers(Recipe(PROGRAMS, 1), search("v8.5.4", rounds=0)[0])
+    one_round.run_round(one_round.RoundOrder(1, recipe, 10, {}, scratch=str(tmp_path)))
+    assert {"read-committed-follower", "open-reverse-scan"} <= set(asked[0]["without"])
+
+
+def test_terminal_report_and_json_name_what_is_untested(tmp_path):
+    tally = msgspec.json.decode(msgspec.json.encode(search("v8.1.2", rounds=2)[0]), type=RoundsTally)
+    summary = summarise_search(tmp_path, tally, ExitCode.VALID)
+    for text in (rounds_text(summary), rounds_overview(summary).render("")):
+        assert "tikv#18117, fixed in v7.5.6 and v8.5.2" in " ".join(text.partition("untested")[2].split())
+    entries = {each["finding"]: each for each in json.loads(as_json(summary))["left_out"]}
+    assert entries["skipped-one-phase-lock"]["fixed_in"] == ["v7.5.6", "v8.5.2"]
+
+
+def test_the_list_of_a_search_names_the_bug_that_a_new_finding_resembles(tmp_path):
+    label = shipped_findings()["skipped-one-phase-lock"].resemblance(["8.1.2"])
+    ended = Round(1, Recipe("weak-reads", 1), ExitCode.ANOMALY, [Finding("outdated-answer", "", "", recognised=label)])
+    text = rounds_text(summarise_search(tmp_path, RoundsTally(1, None, {}, rounds=[ended]), ExitCode.ANOMALY))
+    status, like = text.splitlines()[1:3]
+    assert status.startswith("new:")
+    assert all(words in like for words in ("resembles", "tikv#18117", "v8.5.2"))
+
+
+@pytest.mark.parametrize(("version", "name"), [("8.5.4", "read-index-panic"), ("8.1.1", None)])
+def test_a_crash_beside_programs_resembles_a_bug_of_that_release(version, name):
+    crash = 'kv1 crashed (exit code 1): [FATAL] ["assertion failed: read.read_index.is_some()"]'
+    result = FuzzResult("docker", 1, "", "ignore", versions=[version], crashes=[crash])
+    (listed,) = result.listed()
+    assert (listed.finding.recognised and listed.finding.recognised.id, listed.status) == (name, "new")
+
+
+def test_the_rounds_that_go_to_a_machine_lack_the_triggers(tmp_path):
+    tally, _ = search("v8.5.3", "bank", 0)
+    source = Rounds(tmp_path, tally, 90, ())
+    orders = [source.draw(SimpleNamespace(address="")).args[0] for _ in range(15)]
+    assert not any(order.recipe.options["change-feed"] for order in orders)
