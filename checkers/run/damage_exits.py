@@ -22,17 +22,21 @@ class DamageExits:
     def excuses(self, ended: ServerExit) -> bool:
         """Return whether a store has ended while it was damaged, and its last words name the damage."""
         fault = self._fault_of(ended)
-        last_words = [ended.panic] if ended.cause == "crash" else ended.lines
-        return bool(fault and not ended.out_of_memory and line_on_damage(last_words, fault.measured))
+        return bool(fault and not ended.out_of_memory and line_on_damage(ended.last_words, fault.measured))
 
     def doubts(self, ended: ServerExit) -> bool:
-        """Return whether the damage may be the cause of an exit that does not name it."""
+        """Return whether the damage may be the cause of an exit that does not name it.
+
+        An earlier line of the log speaks for a crash only if TiKV does not promise to survive this damage.
+        """
         fault = self._fault_of(ended)
         if fault is None or self.excuses(ended):
             return False
         if ended.failed_starts:  # the start of its replacement does not show that it could have started
             is_own_start = ended.restarted is not None and ended.restarted < (fault.removal_ns or fault.end_ns)
             return not is_own_start and not ended.has_outside_cause
+        if ended.is_plain_crash and not fault.exceeds_assumptions:
+            return False
         return _noticed(fault) is not False
 
     def note(self) -> str:

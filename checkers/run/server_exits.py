@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import Final
@@ -27,6 +28,8 @@ _BAD_DISK: Final = kinds_where(lambda row: row.disk in ("hangs", "fills"))  # wr
 # For each cause that a log can name, the faults that bring it about. TiKV takes failed writes for a hanging disk, too.
 _EXCUSES: Final = ((DISK_FULL, _FULL_DISK), (DISK_HANGS, _BAD_DISK))
 _DISK_OUTAGES: Final = tuple(kind for kind in _BAD_DISK if kind in OUTAGE_KINDS)
+_MACHINE_FULL: Final = "the machine has "  # begins the reason if the disk below a node's image is full
+_FAILED_WRITE: Final = re.compile(r"Input/output error|Read-?only ?file ?system", re.IGNORECASE)
 _LATE_NS: Final = 10 * SECOND  # a process ends only after its disk has let it go
 
 
@@ -49,10 +52,11 @@ class ServerExits:
         del context
         faults = faults_of(history)
         beyond = [fault.start_ns for fault in faults if fault.exceeds_assumptions]
-        ordered = _at_our_failpoints(self._exits, faults)
-        exits = [each for each in self._exits if each not in ordered or each.restarted is None]
-        disks = DiskExits(faults, exits)
         damage = DamageExits(faults)
+        exits = [_gravest(each.judged_again(), damage) for each in self._exits]
+        ordered = _at_our_failpoints(exits, faults)
+        exits = [each for each in exits if each not in ordered or each.restarted is None]
+        disks = DiskExits(faults, exits)
         expected = [each for each in exits if each in ordered or disks.excuses(each) or damage.excuses(each)]
         doubted = [each for each in exits if each not in expected and damage.doubts(each)]
         unreadable = [each for each in exits if disks.cannot_start(each) and not damage.excuses(each)]
@@ -89,6 +93,14 @@ class ServerExits:
         )
 
 
+def _gravest(ended: ServerExit, damage: DamageExits) -> ServerExit:
+    """Return the first panic of a process that has no excuse of its own; without one, the exit as it is."""
+    panics = () if ended.failed_starts else (ended, *ended.further_panics())
+    return next(
+        (each for each in panics if each.cause == "crash" and not (each.failpoint or damage.excuses(each))), ended
+    )
+
+
 def _at_our_failpoints(exits: Sequence[ServerExit], faults: Sequence[InjectedFault]) -> list[ServerExit]:
     """Return the panics whose messages name their store, and a point that a fault of this run has set to panic.
 
@@ -118,23 +130,29 @@ class DiskExits:
 
     def __init__(self, faults: Sequence[InjectedFault], exits: Sequence[ServerExit]) -> None:
         self._faults = faults
-        self._full = {each.node: each.time for each in exits if each.cause == "full"}
+        self._full = {each.node: each for each in exits if each.cause == "full"}
 
     def excuses(self, ended: ServerExit) -> bool:
-        """Whether a server has ended during a fault of its own disk, and its log names that as the cause.
+        """Whether a server has ended during a fault of its own disk, and its last words name that as the cause.
 
-        TiKV often ends before its log has the last line. So an outage of the disk needs none, unless it is a crash.
+        TiKV often ends before its log has the last line. So an outage of the disk needs none, unless it is a panic.
         """
-        kinds = [kind for cause, kinds in _EXCUSES if any(map(cause.search, ended.lines)) for kind in kinds]
-        if ended.cause == "other" and not ended.out_of_memory:
+        kinds = [kind for cause, kinds in _EXCUSES if any(map(cause.search, ended.last_words)) for kind in kinds]
+        if ended.cause == "other" and not ended.out_of_memory and not ended.has_panicked:
             kinds += _DISK_OUTAGES
         return not ended.failed_starts and any(
             fault.start_ns <= ended.time <= fault.end_ns + _LATE_NS for fault in self._on(ended.node, kinds)
         )
 
     def doubts(self, ended: ServerExit) -> bool:
-        """Whether the server's disk had filled without a fault before this exit, so the server may not be to blame."""
-        return ended.node in self._full and self._full[ended.node] <= ended.time + _LATE_NS
+        """Whether the server may not be to blame for a crash, because its disk had filled without a fault.
+
+        If the machine's disk is full, the image on it fails and loses writes, which no server has to survive.
+        """
+        full = self._full.get(ended.node)
+        if full is None or full.time > ended.time + _LATE_NS:
+            return False
+        return full.reason.startswith(_MACHINE_FULL) or any(map(_FAILED_WRITE.search, ended.last_words))
 
     def cannot_start(self, ended: ServerExit) -> bool:
         """Whether a server has lost its data: it served before a fault of its disk, and fails every start since.

@@ -6,7 +6,6 @@ A server that ends before it has served has given up its start. ``servers.py`` s
 from __future__ import annotations
 
 import asyncio
-import itertools
 import math
 import re
 import threading
@@ -16,11 +15,13 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from quorumquake.cluster.hosts.exit_logs import cut, explain_exit
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.server_exits import DISK_FULL, KILLED, NO_RESOURCES, Cause, ServerExit
+from quorumquake.harness.history.server_exits import KILLED, ServerExit
 
-_CRASHES: Final = frozenset({132, 134, 135, 136, 139})  # SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV
+__all__ = ["Events", "ExitFinder", "OrderedStops", "ServerEvent", "cut", "explain_exit"]
+
 _ORDERED: Final = frozenset({0, 137, 143})  # how servers end after SIGTERM and SIGKILL
 RESTART_AFTER_NS: Final = SECOND  # between the failed start of a server and the next one
 BACK_OFF_NS: Final = 8 * SECOND  # the same after so many equal failures that another attempt will hardly help
@@ -28,12 +29,7 @@ _PATIENCE: Final = 5
 # In how many of the last lines of a log to search for a panic, and in how many if there is none. After a panic, Go
 # prints some 20 lines for each goroutine, and a busy server has many thousands of them.
 _READ: Final = (10_000, 1_000_000)
-_LINES: Final = 10
 _TORN: Final = re.compile(r"\[FATAL\] ?(?:\[[^]]*\]? ?)?$")  # a line that ends before its message
-_BACKTRACE: Final = re.compile(r' \[backtrace=|,"backtrace":')
-_LOCATION: Final = re.compile(r' \[location=[^]]+\.rs:\d+\]|,"location":"[^"]+\.rs:\d+"')
-_BEFORE: Final = 50  # in so many lines before those, an error of the disk may explain the exit
-_LENGTH: Final = 600  # characters of a line; a server may log a backtrace, or its whole configuration, on one line
 
 
 class ServerEvent(NamedTuple):
@@ -146,7 +142,7 @@ class ExitFinder:
             each.replaced |= each.node == node and each.restarted is None
 
     def given_up(self) -> set[str]:
-        """Return the names of the servers that are due for a restart after a crash, a failed start or a disk error.
+        """Return the names of the servers that are due for a restart after a panic, a failed start or a disk error.
 
         A server is due shortly after its exit, or after a longer back-off if restarts have not helped.
         """
@@ -154,7 +150,7 @@ class ExitFinder:
         now = time.time_ns()
         due = set[str]()
         for each in exits:
-            if each.restarted is None and (each.failing or each.cause == "crash" or each.disk_error):
+            if each.restarted is None and (each.failing or each.has_panicked or each.disk_error):
                 crashes = sum(one.node == each.node and one.cause == "crash" and not one.failpoint for one in exits)
                 in_vain = each.failed_starts if each.is_hopeless else 0 if each.failing else crashes
                 latest = now - (BACK_OFF_NS if in_vain > _PATIENCE else RESTART_AFTER_NS)
@@ -221,37 +217,3 @@ class ExitFinder:
             if any(map(self._profile.panic.search, log)):
                 break
         return log
-
-
-def explain_exit(code: int, log: list[str], profile: ServerProfile) -> tuple[Cause, list[str]]:
-    """Return ``crash`` or ``other`` as the cause of a server's exit, and the log lines that show why it ended."""
-    panic = next((number for number, line in enumerate(log) if profile.panic.search(line)), None)
-    first = max(0, len(log) - _LINES) if panic is None else panic
-    lines = log[first : first + _LINES]
-    if panic is not None and _BACKTRACE.search(lines[0]) and not _LOCATION.search(lines[0]):
-        lines[0] += _torn_off_place(log[panic + 1 :], profile)
-    crashed = (panic is not None or code in _CRASHES) and not any(NO_RESOURCES.search(line) for line in lines)
-    if not any(map(DISK_FULL.search, lines)):
-        lines += [line for line in log[max(0, first - _BEFORE) : first] if DISK_FULL.search(line)][-1:]
-    return "crash" if crashed else "other", [cut(line) for line in lines]
-
-
-def _torn_off_place(later: list[str], profile: ServerProfile) -> str:
-    """Return the end of a panic's line, with its place in the source, from the lines after it; empty if none has it.
-
-    After a panic TiKV has two loggers, and one may write into the middle of the other's backtrace.
-    """
-    for line in itertools.takewhile(lambda line: not profile.panic.search(line), later):
-        if place := _LOCATION.search(line):
-            return line[place.start() :]
-    return ""
-
-
-def cut(line: str) -> str:
-    """Shorten a line of a log for a message. The place of a panic remains, even after a long backtrace."""
-    if len(line) <= _LENGTH:
-        return line
-    place = max(line.rfind(" [location="), line.rfind(',"location":'))
-    if 0 <= place <= _LENGTH:
-        return line[: place + _LENGTH]
-    return f"{line[:_LENGTH]} ..." + (line[place : place + _LENGTH] if place >= 0 else "")

@@ -8,10 +8,12 @@ from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from quorumquake.harness.core.finding import panic_signature
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.panic_words import FATAL, TRACE, OwnWords, is_further_panic, own_words
 from quorumquake.harness.history.run_folder import read_json
 
 # A crash is a failure of the server itself: a panic, or a signal such as SIGSEGV. Anything else may have other reasons.
@@ -23,7 +25,10 @@ START_S: Final = 60  # after this time without success, a server counts as unabl
 KILLED: Final = 137  # the exit code after SIGKILL
 
 # What servers log if they give up because of their disks. TiKV ends itself after a minute without a successful write.
-DISK_FULL: Final = re.compile(r"No space left on device|os error 28\b|\bENOSPC\b", re.IGNORECASE)
+# Raft Engine has words of its own; etcd's NOSPACE means its quota.
+DISK_FULL: Final = re.compile(
+    r"No space left on device|os error 28\b|\bENOSPC\b|(?-i:\bStorageFull\b|\bnospace\b)", re.IGNORECASE
+)
 DISK_HANGS: Final = re.compile(r"fail-fast: (?:TiKV self-killed due to disk|disk probe timed out)")
 # What they log if they cannot read their own files.
 _DAMAGE: Final = re.compile(
@@ -51,9 +56,7 @@ _ALIKE: Final = 300  # characters; a longer message goes on with a dump of the s
 _GO: Final = ("panic: ", "fatal error: ", "SIG")
 _GO_PLACE: Final = re.compile(r"\s+(?!(?:\S*/)?runtime/)(\S+\.go:\d+)")  # not in Go's own runtime
 _LOCATION: Final = re.compile(r' \[location=[^]]+\]|,"location":"[^"]+"')
-_FATAL: Final = re.compile(r'\[FATAL\]|"level":"(?:FATAL|fatal)"')
 _ROUTINE: Final = re.compile(r'(?:\[|"level":")(?:DEBUG|INFO|WARN)', re.IGNORECASE)
-_TRACE: Final = re.compile(r' \[(?:backtrace|stack)=|,"(?:backtrace|stack)":')
 
 FAILPOINT_MARK: Final = "set by quorumquake"
 # After a panic TiKV has two loggers, which may tear each other's lines. Only the message is written in one piece.
@@ -73,7 +76,7 @@ class ServerExit(msgspec.Struct):
         node: the name of the server.
         exit_code: the exit code of the process; 128 plus the number of the signal that killed it.
         cause: what its exit code and its log say.
-        lines: the first lines of the panic, or else the last lines of the log.
+        lines: the first lines of the panic and any further panics, or else the last lines of the log.
         restarted: when the server was started again, like ``time``; None if it was down until the end.
         failed_starts: how often the server gave up in a row while it started, the first time at ``time``. The harness
             then starts it again. 0: it had served before it ended.
@@ -109,10 +112,43 @@ class ServerExit(msgspec.Struct):
         return self.failed_starts > 0 and self.restarted is not None
 
     @property
+    def has_panicked(self) -> bool:
+        """Whether a panic or a signal such as SIGSEGV has ended it, even if that is no defect of the server."""
+        return self._own_words is not None
+
+    @property
+    def is_plain_crash(self) -> bool:
+        """Whether it has crashed, and no part of its message can be missing."""
+        words = self._own_words
+        return self.cause == "crash" and words is not None and words.is_whole
+
+    @property
+    def last_words(self) -> list[str]:
+        """The texts that may excuse this exit: a panic's own message, and without a panic the end of the log."""
+        words = self._own_words
+        return self.lines if words is None else words.texts
+
+    @property
+    def _own_words(self) -> OwnWords | None:
+        return own_words(self.exit_code, self.lines, is_crash=self.cause == "crash")
+
+    def judged_again(self) -> ServerExit:
+        """Return this exit with the cause that its own words give. A stored cause may rest on other lines."""
+        words = self._own_words
+        if words and words.find(NO_RESOURCES):
+            return replace(self, cause="other")
+        return replace(self, cause="crash", out_of_memory=False) if words and words.is_whole else self
+
+    def further_panics(self) -> list[ServerExit]:
+        """Return this exit as it would read for each other thread that panicked before the process ended."""
+        starts = [at for at, line in enumerate(self.lines) if at and is_further_panic(line)]
+        return [replace(self, lines=self.lines[at:]).judged_again() for at in starts]
+
+    @property
     def reason(self) -> str:
         """The log line that says why the server ended: the panic, the last fatal error, or the last line."""
-        fatal = self.lines[:1] if self.cause == "crash" else [line for line in self.lines if _FATAL.search(line)]
-        return _TRACE.split((fatal or self.lines or [""])[-1])[0]
+        fatal = self.lines[:1] if self.cause == "crash" else [line for line in self.lines if FATAL.search(line)]
+        return TRACE.split((fatal or self.lines or [""])[-1])[0]
 
     @property
     def panic(self) -> str:
@@ -133,8 +169,8 @@ class ServerExit(msgspec.Struct):
     def cause_line(self) -> str:
         """The line that names the cause, without a backtrace; empty if the log has only routine lines."""
         if self.cause != "crash":
-            return _TRACE.split(self.disk_error)[0] or ("" if _ROUTINE.search(self.reason) else self.reason)
-        message, *trace = _TRACE.split(self.panic, maxsplit=1)
+            return TRACE.split(self.disk_error)[0] or ("" if _ROUTINE.search(self.reason) else self.reason)
+        message, *trace = TRACE.split(self.panic, maxsplit=1)
         location = _LOCATION.search("".join(trace))
         return message + (location[0] if location else "")
 
@@ -146,7 +182,7 @@ class ServerExit(msgspec.Struct):
     @property
     def has_outside_cause(self) -> bool:
         """Whether the exit code or the log blames other servers, the network, the machine or the configuration."""
-        if self.cause == "crash" or _FATAL.search(self.reason):
+        if self.cause == "crash" or FATAL.search(self.reason):
             errors = [self.panic if self.reason.startswith("thread '") else self.reason]
         else:
             errors = [line for line in self.lines if not _ROUTINE.search(line)]
@@ -173,8 +209,8 @@ class ServerExit(msgspec.Struct):
 
     @property
     def disk_error(self) -> str:
-        """The line of its log which says that its disk is full or hangs; empty if there is none."""
-        return next((line for line in self.lines if DISK_FULL.search(line) or DISK_HANGS.search(line)), "")
+        """The last words which say that its disk is full or hangs; empty if there are none."""
+        return next((line for line in self.last_words if DISK_FULL.search(line) or DISK_HANGS.search(line)), "")
 
     def describe(self) -> str:
         """Say what happened, in a sentence without a full stop: ``kv2 crashed at 12.3 s (exit code 1)``."""

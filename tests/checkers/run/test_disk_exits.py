@@ -68,7 +68,7 @@ def judged(kind, *exits, verified=True, healed=True):
     ("kind", "exit_", "valid"),
     [
         ("disk-full", ended(FULL), True),
-        ("disk-full", ended(NO_SPACE, *[ROUTINE] * 20, DEFECT), True),
+        ("disk-full", ended(NO_SPACE, *[ROUTINE] * 20, DEFECT), False),
         ("disk-full", ended(HANGS), True),
         ("disk-stall", ended(HANGS, at_s=21), True),  # it could end only after the thaw
         ("disk-full", ended(DEFECT), False),
@@ -147,12 +147,18 @@ def test_a_full_disk_is_unexpected_unless_a_fault_filled_it(kind):
     assert ("no fault" in judged(kind, ended(FULL)).note) == (kind == "kill")
 
 
-def test_a_disk_that_fills_by_itself_makes_the_run_unknown_whatever_its_server_does():
+def test_a_disk_that_fills_by_itself_makes_the_run_unknown_but_hides_no_other_panic():
     full = ServerExit(14 * SECOND, "kv1", 0, "full", ["3 of 8192 MB are free"])
-    for exits in ([], [ended(DEFECT)], [failing(MANIFEST)]):
+    for exits in ([], [ended(FULL)], [ended(panic("IO error: Input/output error"))], [failing(MANIFEST)]):
         verdict = judged("power-loss", full, *exits)
         assert verdict.valid == "unknown"
         assert "the disk of kv1 was full at 14.0 s, although no fault had filled it" in verdict.note
+    assert judged("power-loss", full, ended(DEFECT)).valid is False
+
+
+def test_no_server_has_to_survive_a_full_disk_below_its_image():
+    full = ServerExit(14 * SECOND, "kv1", 0, "full", ["the machine has 3 MB left for kv1.img"])
+    assert judged("power-loss", full, ended(DEFECT)).valid == "unknown"
     assert judged("power-loss", full, ended(DEFECT, node="kv2")).valid is False
 
 

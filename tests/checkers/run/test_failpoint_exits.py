@@ -25,7 +25,8 @@ def judged(*exits, kind="failpoint-panic"):
     ("exit_", "valid"),
     [
         (ended(OURS), True),
-        (ended(OURS, DEFECT), True),  # the process was already ending
+        (ended(OURS, DEFECT), False),
+        (ended(OURS, OURS, panic("slog::Fuse Drain: Fatal(BrokenPipe)")), True),  # the first panic ends the logger
         (ended(OURS, restarted=None), "unknown"),
         (ended(DEFECT), False),
         (ended(DEFECT, OURS), False),
