@@ -11,6 +11,7 @@ from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.releases import CALLS_SINCE
 from quorumquake.harness.campaigns.batch import announce_notes, write_for_ci
 from quorumquake.harness.campaigns.fuzz.faults import require_fitting
+from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.program_file import program_notes, read_program
 from quorumquake.harness.campaigns.fuzz.session import FuzzSession
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
@@ -47,10 +48,13 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
     return ExitCode(result.exit_code)
 
 
-def run_fuzz(file: Path | None, typed: Mapping[str, Any], accepted: Sequence[KnownAnomaly] = ()) -> FuzzResult:
+def run_fuzz(
+    file: Path | None, typed: Mapping[str, Any], accepted: Sequence[KnownAnomaly] = (), *, is_round: bool = False
+) -> FuzzResult:
     """Repeat the program in ``file``, or search if it is None, with the ``typed`` options; write the result's folder.
 
-    ``accepted`` stands in for the entries of ``--known`` on a machine that lacks the file.
+    ``accepted`` stands in for the entries of ``--known`` on a machine that lacks the file. A round of ``explore``
+    spends less time on shrinking.
 
     Raises:
         UsageError: the cluster is no real TiKV, or the file is no finding, or has a call that the cluster lacks.
@@ -67,7 +71,9 @@ def run_fuzz(file: Path | None, typed: Mapping[str, Any], accepted: Sequence[Kno
         for note in program_notes(program) if program else ():
             say(f"{file}: {note}")
         tally = tally or _new_tally(spec, options, typed)
-        session = FuzzSession(spec, options, tally, read_known(Path(spec.known)) if spec.known else accepted)
+        known = read_known(Path(spec.known)) if spec.known else accepted
+        policy = ShrinkPolicy(known, spec.only_new, tally.result.client_anomalies == "ignore", is_round)
+        session = FuzzSession(spec, options, tally, policy)
         if not folder:
             folder = RunFolder.create(Path(spec.out), "fuzz", f"seed{spec.seed}").path
             stack.enter_context(reserved(folder))

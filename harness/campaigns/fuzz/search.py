@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -11,7 +12,8 @@ from typing import Final
 
 from quorumquake.checkers.store.programs import STUCK, Violation, judge
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges, with_subscriptions
-from quorumquake.harness.campaigns.fuzz.shrink import shrink
+from quorumquake.harness.campaigns.fuzz.policy import ROUND_OVERTIME, ShrinkPolicy
+from quorumquake.harness.campaigns.fuzz.shrink import shrink, without_step
 from quorumquake.harness.campaigns.fuzz.tally import Form, FuzzTally
 from quorumquake.harness.campaigns.loop import Counted, Limits, Source, carry_out
 from quorumquake.harness.campaigns.workers import ThisThread, Worker
@@ -43,6 +45,7 @@ class FuzzSearch(Source[list[Trace | None]]):
         write: saves the tally.
         began: when the search would have begun if it had never paused.
         run_with_faults: takes the place of ``run`` for programs that are not being shrunk.
+        policy: says which failures need no shrinking.
     """
 
     run: Callable[[Sequence[Program]], list[Trace | None]]
@@ -54,10 +57,12 @@ class FuzzSearch(Source[list[Trace | None]]):
     write: Callable[[], None] = lambda: None
     began: float = field(default_factory=time.monotonic)
     run_with_faults: Callable[[Sequence[Program]], list[Trace | None]] | None = None
+    policy: ShrinkPolicy = field(default_factory=ShrinkPolicy)
 
     def explore(self, limit_s: float) -> None:
         """Draw and judge programs until the time has passed. What has failed by then is still shrunk."""
         self._end = time.monotonic() + limit_s
+        self._hurry_s = self._end - self.began + ROUND_OVERTIME * limit_s
         unshrunk, self.tally.unshrunk = self.tally.unshrunk, []
         self.tally.result.findings = [each for each in self.tally.result.findings if each.is_shrunk]
         self._judge(unshrunk)
@@ -153,7 +158,10 @@ class FuzzSearch(Source[list[Trace | None]]):
         A program with the steps of an earlier finding may fail for a second reason. So it runs again without each of
         their kinds, and whatever still fails is examined by itself. A known bug takes only the programs that prove it.
         """
-        match = self._finding(trace, violation).match
+        failure = self._finding(trace, violation)
+        if self._spare(failure):
+            return
+        match = failure.match
         shrunk = [each for each in self.tally.result.findings if each.is_shrunk]
         for form in self.tally.forms:
             is_alike = (form.rule, form.by_library) == (violation.rule, violation.by_library)
@@ -161,9 +169,37 @@ class FuzzSearch(Source[list[Trace | None]]):
                 shrunk[form.finding].programs += 1
                 self._try_without(trace.program, form.kinds)
                 return
-        finding = self._shrink(trace, violation)
+        finding = self._shrink(trace, violation, self._hurry_s if self.policy.may_hurry(failure) else math.inf)
         if finding and finding.match not in ("", match):  # shrinking may have slipped from a new bug to a known one
             self._try_without(trace.program, finding.trace.program.kinds & trace.program.kinds)
+
+    def _spare(self, failure: FuzzFinding) -> bool:
+        """Count a failure without shrinking it, if that would show nothing new. Return whether it is counted.
+
+        The proof of a known bug includes that the program has no other fault.
+        """
+        trace, violation = failure.trace, failure.violation
+        same = [each for each in self.tally.result.findings if failure.match and each.match == failure.match]
+        if shrunk := next((each for each in same if each.is_shrunk), None):
+            shrunk.programs += 1
+        elif self.policy.excuses(failure):
+            self._keep_long(trace, violation)
+            if not failure.match and (rest := without_step(trace.program, violation.steps[0])):
+                self._judge(self.run([rest]))  # the model reports only the first wrong call
+        elif failure.match and (self.policy.may_hurry(failure) or self.policy.accepts(failure)):
+            is_certain = same or violation.rule != STUCK or self._fails_reliably(trace, violation)
+            (self._keep_long if is_certain else self._postpone)(trace, violation)
+        elif failure.match and self.policy.accepts(self._finding(trace, violation, repeated=_TRIALS)):
+            again, times = self._failures(trace.program, violation, _TRIALS)  # only then does its signature have kinds
+            if not times:
+                return False
+            self.add(self._finding(trace, violation, len(again), times))
+        else:
+            return False
+        return True
+
+    def _fails_reliably(self, trace: Trace, violation: Violation) -> bool:
+        return len(self._failures(trace.program, violation, _TRIALS)[0]) >= _RELIABLE
 
     def _try_without(self, program: Program, kinds: frozenset[str]) -> None:
         self._judge(self.run([program.without([kind]) for kind in sorted(kinds)]))
@@ -173,8 +209,8 @@ class FuzzSearch(Source[list[Trace | None]]):
         judged = [(trace, judge(trace)) for trace in self.run([program] * times) if trace]
         return [(trace, found) for trace, found in judged if found and _alike(found, like)], len(judged)
 
-    def _shrink(self, trace: Trace, violation: Violation) -> FuzzFinding | None:
-        """Shrink a failed program, and return its finding. Return None if it has none, or the search must stop."""
+    def _shrink(self, trace: Trace, violation: Violation, latest_s: float) -> FuzzFinding | None:
+        """Shrink a failed program until the search is ``latest_s`` old at most; return its finding if it is shrunk."""
         if self.must_stop():
             self._postpone(trace, violation)
             return None
@@ -182,14 +218,18 @@ class FuzzSearch(Source[list[Trace | None]]):
         self.say(f"a program of {len(trace.program.steps)} steps shows {violation.rule}; shrinking it")
         examples = {trace.program: (trace, violation)}
         # A smaller program must fail as reliably as this one, or shrinking would end at one that hardly ever does.
-        repeated, _ = self._failures(trace.program, violation, _TRIALS)
-        if violation.rule == STUCK and len(repeated) < _RELIABLE:
+        is_reliable = self._fails_reliably(trace, violation)
+        if violation.rule == STUCK and not is_reliable:
             self._postpone(trace, violation)
             return None
-        needed = _RELIABLE if len(repeated) >= _RELIABLE else 1
+        if time.monotonic() - self.began > latest_s:
+            self._keep_long(trace, violation)
+            return None
+        needed = _RELIABLE if is_reliable else 1
+        until_s = min(found_s + SHRINK_S, latest_s)
 
         def fails(program: Program) -> bool:
-            if time.monotonic() - self.began > found_s + SHRINK_S:
+            if time.monotonic() - self.began > until_s:
                 return False
             failures, _ = self._failures(program, violation, _TRIALS)
             if failures:
@@ -197,7 +237,7 @@ class FuzzSearch(Source[list[Trace | None]]):
             return len(failures) >= needed
 
         forms = shrink(trace.program, fails)
-        is_cut = time.monotonic() - self.began > found_s + SHRINK_S
+        is_cut = time.monotonic() - self.began > until_s
         again, times = self._failures(forms[-1], violation, REPETITIONS)
         if not times:
             self._postpone(trace, violation)
@@ -219,6 +259,11 @@ class FuzzSearch(Source[list[Trace | None]]):
         elif not self.must_stop():
             self.tally.stuck_by_chance += 1
             return
+        self.tally.unshrunk.append(trace)
+
+    def _keep_long(self, trace: Trace, violation: Violation) -> None:
+        """Make a finding of a program as it is. A continued search examines it again, perhaps with other options."""
+        self.add(self._finding(trace, violation))
         self.tally.unshrunk.append(trace)
 
 

@@ -33,6 +33,7 @@ from quorumquake.harness.campaigns.fuzz.calls import left_out
 from quorumquake.harness.campaigns.fuzz.calm import confirm_lost_locks
 from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials, crash_finding, shrink_crash
 from quorumquake.harness.campaigns.fuzz.faults import ProgramFaults
+from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.campaigns.fuzz.tally import TRACES, FuzzTally, write_result
 from quorumquake.harness.campaigns.fuzz.watched import WatchedCluster, describe_exit
@@ -40,7 +41,7 @@ from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.known import KnownAnomaly, Recognition
+from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import LOGS, make_latest_beside, write_whole
@@ -59,15 +60,15 @@ class MissingCallError(UsageError):
 
 
 class FuzzSession:
-    """Adds to a tally what one cluster shows. ``known`` has the entries of ``--known``.
+    """Adds to a tally what one cluster shows. ``policy`` has the entries of ``--known``.
 
     The cluster runs in the event loop. The search runs in a thread, because Hypothesis does not await.
     """
 
-    def __init__(self, spec: RunSpec, options: FuzzOptions, tally: FuzzTally, known: Sequence[KnownAnomaly]) -> None:
+    def __init__(self, spec: RunSpec, options: FuzzOptions, tally: FuzzTally, policy: ShrinkPolicy) -> None:
         self._spec = spec
         self._access = Access.of(spec)
-        self._known = known
+        self._policy = policy
         self._vouched = options.vouched
         self._is_ours = spec.cluster_choice.owned
         self._prefix = f"qq/fuzz/{time.time_ns():x}{secrets.token_hex(2)}/"
@@ -80,6 +81,7 @@ class FuzzSession:
         self._earlier = copy.copy(tally.result)  # what the earlier sessions of a continued search have counted
         self._result.failure = ""
         self._search = FuzzSearch(self._run, self._must_stop, say, self._keep, tally, self._recognise, self._save)
+        self._search.policy = policy
         if spec.nemesis:
             self._interpreters.expects_faults = True
             faults = ProgramFaults(spec, self.cluster, self._interpreters.borders, self._result)
@@ -113,7 +115,7 @@ class FuzzSession:
         await self._use_cluster(program)
         if self._watched.crashes and program:
             self._add_crash(crash_finding(program, self._watched.crashes[0], 1, 1))
-        elif self._watched.crashes and self._spec.docker is not None:
+        elif self._spec.docker is not None and not all(map(self._policy.accepts_crash, self._watched.crashes)):
             with self._stop.on_signals():
                 await self._shrink_crash(self._watched.crashes[0])
 
@@ -151,6 +153,7 @@ class FuzzSession:
     def _record_settings(self) -> None:
         described = self.cluster.describe()
         self._result.client = client_version()
+        self._result.warnings = list(dict.fromkeys([*self._result.warnings, *described.get("release_warnings", ())]))
         self._result.servers = {name: described[name] for name in _FOR_BUG_REPORTS if name in described}
         self._result.added_settings = described.get("added_settings", [])
         self._result.overridden_settings = described.get("overridden_settings", [])
@@ -288,7 +291,7 @@ class FuzzSession:
         if stuck := self._tally.stuck_by_chance:
             result.warnings.append(f"a call stayed open in {count(stuck, 'program')}, but not repeatably")
         result.conclude(
-            self._known,
+            self._policy.known,
             client_ended=self._tally.client_ended,
             only_new=self._spec.only_new,
             is_continued_after_crash=not self._watched.crashes,

@@ -47,6 +47,12 @@ def shrink(program: Program, fails: Fails) -> list[Program]:
             return found
 
 
+def without_step(program: Program, number: int) -> Program | None:
+    """Return a program without the step with this number; None if that is the closing read, or its only step."""
+    rest = _apply(program, [_Edit({number - 1: None})])
+    return rest if 0 < len(rest.steps) < len(program.steps) else None
+
+
 def _edited(program: Program, edits: Sequence[_Edit], fails: Fails) -> Program:
     """Return the program with as many of the edits as leave it failing."""
     kept: list[_Edit] = []

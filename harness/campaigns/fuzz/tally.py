@@ -34,7 +34,7 @@ class FuzzTally(Tally, kw_only=True):
 
     Attributes:
         result: the findings and the statistics, without a verdict.
-        unshrunk: the failed programs for which a stopped search had no time.
+        unshrunk: the failed programs for which a search had no time, or that its verdict passed over.
         seconds: how long each drawn program took, if it had no order to the servers.
         stuck_by_chance: how many programs had a stuck call that did not show again. They are no findings.
         client_ended: whether client-go has crashed.

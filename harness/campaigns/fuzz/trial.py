@@ -26,7 +26,8 @@ class ProgramTrial(Trial):
     Attributes:
         options: those of ``quorumquake fuzz``, by name.
         accepted: the entries of ``--known``, whose file another machine may lack.
-        will_move: whether the folder will move, so that its files must name each other by relative paths.
+        will_move: whether it is a round of ``explore``, which moves the folder. Its files then name each other by
+            relative paths, and it keeps near its time limit.
     """
 
     file: Path | None
@@ -37,7 +38,7 @@ class ProgramTrial(Trial):
     def carry_out(self) -> RunOutcome:
         """Start the cluster, run the programs, and write their folder."""
         try:
-            result = run_fuzz(self.file, self.options, self.accepted)
+            result = run_fuzz(self.file, self.options, self.accepted, is_round=self.will_move)
         except MissingCallError as error:  # the user did not choose the program
             raise EnvironmentFailure(str(error)) from None
         outcome = outcome_of_programs(result)

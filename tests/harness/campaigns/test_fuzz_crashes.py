@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.fuzz import command, crashes, search, session, watched
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.fuzz import fuzz_text
 from tests.support.programs import program_of
@@ -93,6 +94,15 @@ def test_a_crash_is_shrunk_on_new_clusters_and_a_known_one_is_not_valid(clusters
     (tmp_path / "known.toml").write_text(entry.replace('""', "2999-01-01"))
     result = command.run_fuzz(None, {"concurrency": 2, "known": "known.toml"})
     assert (result.exit_code, "known crash" in result.headline) == (ExitCode.UNKNOWN, True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("text", "is_accepted"), [("no deletes", True), ("no puts", False)])
+def test_a_crash_that_is_accepted_by_its_panic_needs_no_further_cluster(clusters, text, is_accepted):
+    entry = KnownAnomaly("server-crash", text, "x", "2999-01-01")
+    result = command.run_fuzz(None, {"concurrency": 2}, [entry])
+    assert (len(clusters) == 1) == is_accepted
+    assert result.exit_code == (ExitCode.UNKNOWN if is_accepted else ExitCode.ANOMALY)
 
 
 @pytest.mark.parametrize("cluster", ["pd://127.0.0.1:2379", "docker:kept"])

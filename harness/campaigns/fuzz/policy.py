@@ -1,0 +1,57 @@
+"""Decides how much of a search's time a failed program deserves. It never decides a verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from quorumquake.checkers.store.programs import CRASH
+from quorumquake.harness.campaigns.fuzz.watched import describe_exit
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.reports.fuzz_result import FuzzFinding, as_in_a_run
+
+ROUND_OVERTIME: Final = 0.5  # of a round's time limit, for shrinking what its last programs have found
+
+
+@dataclass(frozen=True)
+class ShrinkPolicy:
+    """The options by which the verdict will accept or ignore findings.
+
+    Attributes:
+        known: the entries of ``--known``.
+        only_new: whether it accepts the shipped findings that a record proves.
+        ignores_library: whether it ignores the wrong answers of client-go.
+        is_round: whether the programs are a round of ``explore``, whose other rounds wait.
+    """
+
+    known: Sequence[KnownAnomaly] = ()
+    only_new: bool = False
+    ignores_library: bool = False
+    is_round: bool = False
+
+    def excuses(self, failure: FuzzFinding) -> bool:
+        """Return whether the verdict passes over a failure, whatever it would shrink to."""
+        if (self.only_new and failure.match) or (self.ignores_library and failure.violation.by_library):
+            return True
+        # Each signature begins with its anomaly. A ``wrong-retry`` may shrink to another anomaly.
+        is_final = failure.anomaly == failure.violation.rule
+        return is_final and any(each.describes(failure.anomaly, failure.anomaly) for each in self._in_force())
+
+    def accepts(self, finding: FuzzFinding) -> bool:
+        """Return whether an entry of ``--known`` accepts a finding with its present signature."""
+        return any(each.describes(finding.anomaly, finding.signature) for each in self._in_force())
+
+    def accepts_crash(self, crash: ServerExit) -> bool:
+        """Return whether an entry of ``--known`` accepts a crash by its panic, so that it needs no program."""
+        return any(each.describes(CRASH, as_in_a_run(describe_exit(crash))) for each in self._in_force())
+
+    def may_hurry(self, failure: FuzzFinding) -> bool:
+        """Return whether a failure may stay long to save time. It must not if a shorter program could be accepted."""
+        may_be_proved = self.only_new and failure.recognised is not None
+        may_be_listed = any(each.anomaly in (failure.anomaly, failure.violation.rule) for each in self._in_force())
+        return self.is_round and not may_be_proved and not may_be_listed
+
+    def _in_force(self) -> list[KnownAnomaly]:
+        return [each for each in self.known if not each.expired]
