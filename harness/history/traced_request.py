@@ -77,7 +77,7 @@ class TracedRequest(msgspec.Struct, omit_defaults=True, gc=False):
         ignored_locks: a read passes the locks of these transactions, as rolled back or pushed above its timestamp.
         committed_locks: a read takes the locks of these transactions for committed values.
         modes: of ``async``, ``one-phase``, ``pessimistic``, ``fair``, ``replica-read``, ``stale-read``, ``reverse``,
-            ``retry``, ``rollback-if-not-exist`` and ``force-sync-commit``.
+            ``read-committed``, ``retry``, ``rollback-if-not-exist`` and ``force-sync-commit``.
         store: the address of the receiver.
         version, conf_ver: the region's epoch, as the sender knew it.
         faults: what we did to it, each with its milliseconds: ``delayed`` and ``late`` (by so much before ``sent``),

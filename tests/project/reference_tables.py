@@ -18,12 +18,13 @@ from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.campaigns.promises import GUARANTEES
+from quorumquake.harness.campaigns.rounds.left_out import TRIGGERS
 from quorumquake.harness.cli.help_layout import COMMANDS_BY_TASK, options_by_heading
 from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.option_table import Group
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.known import link_label
-from quorumquake.harness.core.shipped import shipped_findings
+from quorumquake.harness.core.shipped import ShippedFinding, shipped_findings
 from quorumquake.nemesis.registry import CONNECTION_CUT, NEMESES
 from quorumquake.workloads.parts.registry import WORKLOADS, summary
 
@@ -200,16 +201,39 @@ def states() -> str:
     return table(("state", "runs in which"), [(code([name]), text) for name, text in STATES.items()])
 
 
+def report_links(finding: ShippedFinding) -> str:
+    reports = filter(None, (finding.report, *finding.further_reports))
+    return ", ".join(f"[{link_label(each)}]({each})" for each in reports) or finding.remark
+
+
+def under_only_new(finding: ShippedFinding) -> str:
+    proofs = [name for name, ids in (("runs", acceptable_findings()), ("programs", PROVABLE)) if finding.id in ids]
+    words = [f"accepts it in {' and '.join(proofs)}"] if proofs else []
+    if triggers := [each.what for each in TRIGGERS if each.finding == finding.id]:
+        words.append(f"a search leaves out {', and '.join(triggers)}")
+    return "; ".join([*words, *filter(None, [finding.not_drawn])])
+
+
 def findings() -> str:
     rows = []
-    for each in shipped_findings().values():
+    for each in filter(lambda each: each.seen, shipped_findings().values()):
         versions = each.versions + (f"; fixed in {', '.join(each.fixed_in)}" if each.fixed_in else "")
-        report = f"[{link_label(each.report)}]({each.report})" if each.report else each.remark
-        proofs = [name for name, ids in (("runs", acceptable_findings()), ("programs", PROVABLE)) if each.id in ids]
-        accepted = f"in {' and '.join(proofs)}" if proofs else "no"
-        rows.append((f"[{each.title}](#{each.section})", each.component, versions, each.command, report, accepted))
-    head = ("bug", "component", "versions on which we saw it", "command", "upstream report", "`--only-new` accepts it")
-    return table(head, rows)
+        title = f"[{each.title}](#{each.section})"
+        rows.append(
+            (title, each.component, versions, each.read, each.command, report_links(each), under_only_new(each))
+        )
+    return table(
+        ("bug", "component", "seen on", "cause also read in", "command", "upstream report", "`--only-new`"), rows
+    )
+
+
+def unseen_findings() -> str:
+    rows = [
+        (each.title, each.read, ", ".join(each.fixed_in), report_links(each), under_only_new(each))
+        for each in shipped_findings().values()
+        if not each.seen
+    ]
+    return table(("bug", "releases, by their source", "fixed in", "upstream report", "`--only-new`"), rows)
 
 
 TABLES: dict[str, Callable[[], str]] = {
@@ -224,6 +248,7 @@ TABLES: dict[str, Callable[[], str]] = {
     "promises": promises,
     "states": states,
     "findings": findings,
+    "unseen-findings": unseen_findings,
 }
 
 

@@ -89,12 +89,12 @@ TRIGGERS: Final = (
         _PROGRAMS,
         steps=("read-committed-follower",),
     ),
-    Trigger("hidden-lock", "--small-limits memory-locks in programs", _PROGRAMS, limit="memory-locks"),
+    Trigger("hidden-lock", "the small limit memory-locks in programs", _PROGRAMS, limit="memory-locks"),
     Trigger("pd-leader-hangs", "the outage in which PD's disk hangs", _RUNS, outage="PD's disk hangs"),
     # Each cluster in Docker turns this off by itself.
     Trigger(
         "unpersisted-apply-panic",
-        "applying unpersisted entries, unless --kv-config asks for that",
+        "applying unpersisted entries, unless your settings ask for that",
         (*_RUNS, *_PROGRAMS),
     ),
 )

@@ -140,13 +140,15 @@ def test_a_summary_begins_with_a_line_for_each_finding_and_the_new_ones_come_fir
         [stale],
     )
     text = rounds_text(summary)
-    assert [" ".join(line.split()) for line in text.splitlines()[1:6]] == [
+    assert [" ".join(line.split()) for line in text.splitlines()[1:8]] == [
         "new: stale-read, in 2 rounds",
+        "resembles a-bug, no fix known",
         "new: server-crash at peer.rs:10: [region *] no peer although…, in 1 round",
         "unknown: no fault was verified, in 1 round",
         "known: stale-read, in 1 round",
+        "is a-bug, no fix known",
         "",
     ]
-    assert max(map(len, text.splitlines()[:5])) <= 80
+    assert max(map(len, text.splitlines()[:7])) <= 80
     assert KNOWN.link in text
     assert len(ET.fromstring(junit(rounds_overview(summary).outcomes())).findall("*/failure")) == 3
