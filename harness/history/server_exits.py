@@ -130,19 +130,23 @@ class ServerExit(msgspec.Struct):
 
     @property
     def _own_words(self) -> OwnWords | None:
+        if self.cause not in ("crash", "other"):
+            return None
         return own_words(self.exit_code, self.lines, is_crash=self.cause == "crash")
 
     def judged_again(self) -> ServerExit:
         """Return this exit with the cause that its own words give. A stored cause may rest on other lines."""
         words = self._own_words
-        if words and words.find(NO_RESOURCES):
+        if words is None or not any(map(NO_RESOURCES.search, self.lines)):
+            return self
+        if words.find(NO_RESOURCES):
             return replace(self, cause="other")
-        return replace(self, cause="crash", out_of_memory=False) if words and words.is_whole else self
+        return replace(self, cause="crash", out_of_memory=False) if words.is_whole else self
 
     def further_panics(self) -> list[ServerExit]:
         """Return this exit as it would read for each other thread that panicked before the process ended."""
         starts = [at for at, line in enumerate(self.lines) if at and is_further_panic(line)]
-        return [replace(self, lines=self.lines[at:]).judged_again() for at in starts]
+        return [replace(self, cause="crash", lines=self.lines[at:], out_of_memory=False).judged_again() for at in starts]
 
     @property
     def reason(self) -> str:
