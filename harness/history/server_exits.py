@@ -146,7 +146,8 @@ class ServerExit(msgspec.Struct):
     def further_panics(self) -> list[ServerExit]:
         """Return this exit as it would read for each other thread that panicked before the process ended."""
         starts = [at for at, line in enumerate(self.lines) if at and is_further_panic(line)]
-        return [replace(self, cause="crash", lines=self.lines[at:], out_of_memory=False).judged_again() for at in starts]
+        crashed = replace(self, cause="crash", out_of_memory=False)
+        return [replace(crashed, lines=self.lines[at:]).judged_again() for at in starts]
 
     @property
     def reason(self) -> str:
