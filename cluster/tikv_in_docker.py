@@ -55,19 +55,22 @@ from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.saved_docker import save_data
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.cluster import TikvCluster
-from quorumquake.cluster.tikv.damaged_stores import DamagedStores, why_irreplaceable
+from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
+from quorumquake.cluster.tikv.damaged_stores import DamagedStores
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.handovers import Handovers
-from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec, replicas_of
+from quorumquake.cluster.tikv.labelled import in_zones_of, wait_for_spread
+from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec
 from quorumquake.cluster.tikv.leases import why_no_drift
 from quorumquake.cluster.tikv.live_settings import StoreSettings, why_no_live_settings
 from quorumquake.cluster.tikv.membership import StoreMembership
 from quorumquake.cluster.tikv.outages import TikvOutages
-from quorumquake.cluster.tikv.placement import ZONES
 from quorumquake.cluster.tikv.raft_relay import RaftRelay
+from quorumquake.cluster.tikv.refused_settings import refusal_in
+from quorumquake.cluster.tikv.spare_stores import why_irreplaceable, why_no_placement
 from quorumquake.cluster.tikv.stop_timeout import stop_timeout_s
-from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup, refusal_in
+from quorumquake.cluster.tikv.store_setup import RunNeeds
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import check_tags, read_versions
 from quorumquake.cluster.tikv.zones import ZonedCluster
@@ -130,6 +133,7 @@ class DockerCluster(TikvCluster):
         trial = partial(try_commands if shares_machine else remote.try_commands, engine)
         super().__init__(list(self.hosts.values()), client, events, trial)
         self.meter.shared = False
+        self.api.location_keys = layout.options.labels.keys if layout.options.labels else ()
         self.servers.diagnose = self._diagnose
         self.clocks = ServerClocks(self.servers, self.witness_skew) if shares_machine else None
         if layout.options.disks:
@@ -162,7 +166,7 @@ class DockerCluster(TikvCluster):
     def set_up_for(self, needs: RunNeeds) -> None:
         """Choose the configuration of new stores so that it meets the needs of a run."""
         self._needs = needs
-        self.setup = StoreSetup(self.layout.options, needs, self._find_limits)
+        self.setup = ClusterSetup(self.layout.options, needs, self._find_limits)
 
     @contextlib.asynccontextmanager
     async def _traceable(self, node: str) -> AsyncIterator[None]:
@@ -253,13 +257,19 @@ class DockerCluster(TikvCluster):
 
     def in_zones(self, zones: Zones | None) -> DockerCluster:
         """Return this cluster, whose ``start`` will put the nodes into these zones. Raises UsageError."""
+        if zones and self._origin == "existing" and self.layout.options.labels:
+            raise UsageError(f"the stores of {self.layout.name} have labels of their own: omit --zones")
+        if zones:
+            self.api.location_keys = ()  # placement rules decide
         self.zoned = zones and ZonedCluster(self, self.delays, zones)
         return self
 
     @property
     def nodes(self) -> tuple[Node, ...]:
         """The servers, with their zones."""
-        return self.zoned.locate(super().nodes) if self.zoned else super().nodes
+        return (
+            self.zoned.locate(super().nodes) if self.zoned else in_zones_of(self.layout.options.labels, super().nodes)
+        )
 
     def reachable(self) -> list[Host]:
         """Return the hosts that have a network; a store whose containers are just being created has none."""
@@ -305,17 +315,13 @@ class DockerCluster(TikvCluster):
             found |= {name: Capability(not reason, reason) for name, reason in self._why_not_inside_stores().items()}
         if self.clocks and found["drift"].available and not self.keeps_drift and self._why_no_drift:
             found["drift"] = Capability(available=False, reason=self._why_no_drift)
-        if len(self.servers.of("tikv")) <= ZONES:
-            create = "use `quorumquake cluster up` with" if self._origin == "existing" else "add"
-            reason = f"placement needs more than {ZONES} stores; {create} --kv {ZONES + 1}"
+        if reason := why_no_placement(self.layout, self.zoned and self.zoned.zones, exists=self._origin == "existing"):
             found[PLACE_REPLICAS] = Capability(available=False, reason=reason)
-        if self.zoned and len(self.zoned.zones.names) != ZONES:
-            found[PLACE_REPLICAS] = Capability(available=False, reason=f"placement needs {ZONES} zones")
         return remote.possible_faults(self._engine, found) if self._remote else found
 
     def _why_not_inside_stores(self) -> dict[str, str]:
         options = self.layout.options
-        why_no_damage = why_irreplaceable(options.kv, replicas_of(options)) or self._why_no_disks()
+        why_no_damage = why_irreplaceable(options) or self._why_no_disks()
         is_plain = not self.zoned and not self.upgrades
         return {
             SLOW_THREADS: why_no_slow_threads() if self.shares_machine else locality.NEEDS_THIS_MACHINE.reason,
@@ -363,6 +369,7 @@ class DockerCluster(TikvCluster):
         if self._needs.outages:
             split_keys = [*split_keys, *self._outages.idle_keys.values()]
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
+        self.facts |= await wait_for_spread(self.api, self.layout.options.labels, on_step)
         if self.needs_failpoints:
             await self.failpoints.require(self.layout.image("tikv"))
         if self.disks:
@@ -408,7 +415,7 @@ class DockerCluster(TikvCluster):
         self._created = True  # set in this thread, because an interrupted caller does not wait for it
 
     async def _create_host(self, host: DockerHost) -> None:
-        config = self.setup.config(host.role)
+        config = self.setup.config_of_node(host.name, host.role)
         add_proxy = None
         if self.needs_relay and host.role == "tikv":
             add_proxy = partial(self.relay.add_store_proxy, host, [pd.address for pd in self.layout.pds])
@@ -418,7 +425,7 @@ class DockerCluster(TikvCluster):
     async def _furnish(self, node: str) -> None:
         """Give a server without data the files that its configuration names."""
         host = self.hosts[node]
-        for path, content in self.setup.files(host.role).items():
+        for path, content in self.setup.of_node(node).files(host.role).items():
             await host.write_file(path, content)
 
     async def _image_ids(self, tag: str = "") -> dict[str, str]:
@@ -525,7 +532,7 @@ class DockerCluster(TikvCluster):
         await self._logs.keep(node)
         await self.servers[node].alone(partial(host.renew, self.layout.joining_command(node)))
         self.servers.exits.note_replacement(node)
-        await host.write_file(CONFIG, self.setup.config("pd"))
+        await host.write_file(CONFIG, self.setup.config_of_node(node, "pd"))
         await self._furnish(node)
 
     async def save_logs(self, folder: Path, *, whole: bool = False) -> None:
@@ -541,13 +548,13 @@ class DockerCluster(TikvCluster):
         """Images, versions and addresses, for the report."""
         options = self.layout.options
         common = super().describe()
-        kv_config = ", ".join((options.kv_config or "small", *options.kv_layers))
+        kv_config = ", ".join((options.files_of("tikv") or "small", *options.kv_layers))
         return {
             "kind": self.name,
             "cluster": self.layout.name,
             "nodes": common["nodes"],
             "images": self.layout.images(),
-            "configuration": {"pd": options.pd_config or "small", "kv": kv_config},
+            "configuration": {"pd": options.files_of("pd") or "small", "kv": kv_config},
             **({} if self._origin == "existing" else self.setup.describe()),
             "client": common["client"],
             "engine": self._engine.version + ("" if self.shares_machine else " (remote)"),

@@ -240,7 +240,11 @@ class ZoneLoss(LastingFault):
 
     def why_impossible(self, topology: Topology) -> str:
         """Return a reason if the cluster has no zones; otherwise empty."""
-        return "" if topology.zones else "the cluster has no zones; add --zones"
+        return (
+            ""
+            if topology.zones
+            else "the cluster has no zones; add --zones, or a --topology whose stores differ in a location label"
+        )
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the zone, and how it is lost."""

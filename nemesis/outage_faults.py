@@ -197,7 +197,7 @@ class ReplacedStore(LongKill):
     def why_not_on(self, role: str, topology: Topology) -> str:
         """Also return a reason if no store could take the replicas."""
         lack = "" if topology.has_spare_store else f"it needs a spare store: add --kv {topology.replicas + 1}"
-        return super().why_not_on(role, topology) or lack
+        return super().why_not_on(role, topology) or lack or topology.why_not_replaced
 
 
 class ReplacedMember(LongKill):

@@ -37,6 +37,7 @@ class Topology(msgspec.Struct, frozen=True):
         replicas: the replicas of each region, for drawing faults before PD runs.
         tick_ms: Raft's tick, for drawing faults whose times depend on elections and leases.
         timers: those of the servers, for drawing outages.
+        why_not_replaced: why the labels of the stores keep PD from replacing one; empty if they do not.
     """
 
     pds: tuple[str, ...]
@@ -49,6 +50,7 @@ class Topology(msgspec.Struct, frozen=True):
     replicas: int = USUAL_REPLICAS
     tick_ms: int = QUICK_TICK_MS
     timers: Timers = Timers()
+    why_not_replaced: str = ""
 
     @property
     def has_spare_store(self) -> bool:

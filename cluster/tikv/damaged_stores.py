@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
@@ -17,17 +17,9 @@ from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.failpoints import ReadLog
 from quorumquake.cluster.tikv.file_damage import apply_damage, find_files
 from quorumquake.cluster.tikv.pd_operations import drain_store
+from quorumquake.cluster.tikv.spare_stores import LEAST_VOTERS
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.damaged_files import FILES, NOTICED, line_on_damage
-
-_LEAST_VOTERS: Final = 3
-
-
-def why_irreplaceable(stores: int, replicas: int) -> str:
-    """Return why a cluster of this size cannot replace a store; empty if it can."""
-    if replicas < _LEAST_VOTERS:
-        return f"damaged files need at least {_LEAST_VOTERS} replicas and a spare store"
-    return f"damaged files need a spare store: give --kv {replicas + 1}" if stores <= replicas else ""
 
 
 @dataclass
@@ -93,12 +85,12 @@ class DamagedStores:
             if (await server.state()).status != "running" or not self._servers.exits.has_served(server.name):
                 return f"{server.name} does not serve"
         stores = await self._api.stores()
-        if any(store.zone for store in stores):
+        if any(store.zone and not store.location for store in stores):  # set by placement rules
             return "the stores have zones, which limit where a replica can go"
         if sum(store.state == "Up" for store in stores) <= await self._api.replicas():
             return "no spare store is up"
-        if any(len(region.voters) < _LEAST_VOTERS for region in await self._api.regions()):
-            return f"a region has fewer than {_LEAST_VOTERS} voters"
+        if any(len(region.voters) < LEAST_VOTERS for region in await self._api.regions()):
+            return f"a region has fewer than {LEAST_VOTERS} voters"
         return ""
 
     async def _kill(self, node: str) -> None:

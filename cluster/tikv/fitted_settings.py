@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import copy
 import posixpath
+import re
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import Any, Final, NamedTuple
@@ -23,6 +24,8 @@ MASTER_KEY: Final = b"0123456789abcdef" * 4 + b"\n"
 
 _EMPTY: Final = ("", [], {})
 _QUIET_LEVELS: Final = ("warn", "warning", "error", "dpanic", "panic", "fatal", "critical")
+_ADDRESS: Final = re.compile(r"[a-zA-Z][\w+.-]*://.*|(?:[\w.-]+|\[[\da-fA-F:]+\]):\d+")
+_OUTSIDE: Final = "a test cluster must not contact an outside service"
 
 # Takes a key, its value and all settings. Returns the value that the server gets; None removes the key.
 Fit = Callable[[str, Any, Table], Any]
@@ -46,9 +49,9 @@ class Change(NamedTuple):
     why: str
 
     def describe(self) -> str:
-        """Return the key with both values, but without the user's value in ``security``, which may have secrets."""
+        """Return the key with both values, but without a value of the user that may have secrets."""
         new = "is unset" if self.new is None else f"= {toml_value(self.new)}"
-        old = "your value" if self.key.startswith("security.") else toml_value(self.old)
+        old = "your value" if self.key.startswith("security.") or self.why == _OUTSIDE else toml_value(self.old)
         return f"{self.key} {new} instead of {old}"
 
 
@@ -128,6 +131,7 @@ RULES: Final = (
         tikv=("resource-metering.receiver-address",),
         pd=("metric.address", "pd-server.metric-storage"),
     ),
+    Rule(_OUTSIDE, _only(), pd=("metering", "keyspace.meta-service-groups")),
     Rule(
         "a cluster in Docker runs without TLS",
         _only(),
@@ -180,7 +184,7 @@ def fit_settings(role: str, given: dict[str, Any]) -> Fitted:
     """Apply ``RULES`` to a copy of the settings of a ``pd`` or ``tikv`` server."""
     settings = copy.deepcopy(given)
     changes: list[Change] = []
-    for rule in RULES:
+    for rule in (*RULES, _for_other_addresses(given)):
         for key in rule.pd if role == "pd" else rule.tikv:
             for table, name in list(_places(settings, key, ignores_case=role == "pd")):
                 old = table[name]
@@ -193,6 +197,22 @@ def fit_settings(role: str, given: dict[str, Any]) -> Fitted:
                 else:
                     table[name] = new
     return Fitted(settings, changes)
+
+
+def _for_other_addresses(settings: Table) -> Rule:
+    """Return a rule that unsets each URL or ``HOST:PORT`` that ``RULES`` do not know: a later release may use it."""
+    known = tuple(f"{key}." for rule in RULES for key in (*rule.tikv, *rule.pd))
+    keys = [
+        key.lower()
+        for key, value in each_setting(settings)
+        if not f"{key.lower()}.".startswith(known)
+        and any(map(_is_address, value if isinstance(value, list) else [value]))
+    ]
+    return Rule(_OUTSIDE, _only(), tikv=keys, pd=keys)
+
+
+def _is_address(value: Any) -> bool:
+    return isinstance(value, str) and any(_ADDRESS.fullmatch(each.strip()) for each in value.split(","))
 
 
 def _places(table: dict[str, Any], key: str, *, ignores_case: bool) -> Iterator[tuple[dict[str, Any], str]]:

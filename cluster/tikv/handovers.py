@@ -31,7 +31,8 @@ class Handovers:
         names = {number: self._name_at(each.address) for number, each in stores.items()}
         ready = {number: each for number, each in stores.items() if not each.is_busy}
         followers = [each for each in region.leader_candidates if each in ready]
-        zones = {stores[each].zone for each in followers}
+        replicas = region.on(stores.values())
+        takers = [each for each in ready.values() if any(each.can_take(stores[one], replicas) for one in followers)]
         neighbour = regions[at - 1 if at else min(1, len(regions) - 1)]
         is_beside = neighbour is not region and set(neighbour.stores) == set(region.stores)
         # PD refuses to merge regions that are unhealthy or moving.
@@ -40,7 +41,7 @@ class Handovers:
             region.id,
             names[region.leader],
             [names[each] for each in followers],
-            [names[each.id] for each in ready.values() if each.id not in region.stores and each.zone in zones],
+            [names[each.id] for each in takers if each.id not in region.stores],
             names.get(neighbour.leader, "") if merges_at_once else "",
             {names[each.id]: each.address for each in stores.values()},
             {name: [each.id for each in regions if each.leader == number] for number, name in names.items()},
@@ -50,8 +51,9 @@ class Handovers:
     async def hand_over(self, key: bytes, store: str) -> Evidence:
         """Make ``store`` the leader of a key's region; return whether PD confirms that, with details.
 
-        If the store has no replica, it first replaces one, preferably a follower in its zone. PD takes only one order
-        for a region, so this cancels any other: a hand-over has only a moment, and ``churn`` orders again soon.
+        If the store has no replica, it first replaces one, preferably a follower whose place it can take. PD takes only
+        one order for a region, so this cancels any other: a hand-over has only a moment, and ``churn`` orders again
+        soon.
         """
         stores = {each.id: each for each in await self._api.stores()}
         region = await self._api.region_of(key)
@@ -61,8 +63,8 @@ class Handovers:
         if region.id in await self._api.moving_regions():
             await self._api.withdraw(region.id)
         if is_new := next_leader.id not in region.stores:
-            of_zone = [each for each in region.stores if stores[each].zone == next_leader.zone] or region.stores
-            leaving = min(of_zone, key=lambda each: each == region.leader)
+            replicas = region.on(stores.values())
+            leaving = next((each for each in replicas if next_leader.can_take(each, replicas)), replicas[0]).id
             await self._api.transfer_region(
                 region.id, next_leader.id, [each for each in region.stores if each != leaving]
             )

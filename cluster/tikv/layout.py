@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import importlib.resources
 import ipaddress
@@ -16,6 +15,7 @@ import msgspec
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.disk_size import with_reserve
 from quorumquake.cluster.tikv.leases import settings_for_tick
+from quorumquake.cluster.tikv.machine_share import without_machine
 from quorumquake.cluster.tikv.settings import laid_over, value_at
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
@@ -145,7 +145,7 @@ def config_of(
         layers = [*store_layers(options).values(), parse_toml("\n".join(on_top), "the added settings")]
     else:
         layers = [_pd_layer(options)]
-    if fitted is None and not any(layers):
+    if fitted is None and not any(layers) and not options.topology:
         return _plain_config(options, role)
     import tomlkit  # noqa: PLC0415 (slow, and only needed here)
 
@@ -156,23 +156,25 @@ def config_of(
 def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
     """Return the settings in a server's configuration file, the user's or else ours, before options override any.
 
-    Raises like ``config_of``.
+    With a topology, the user's file lies over its settings. Raises like ``config_of``.
     """
     name = options.pd_config if role == "pd" else options.kv_config
-    return parse_toml(_plain_config(options, role).decode("utf-8-sig", "replace"), name)
+    is_read = name or not options.topology
+    in_file = parse_toml(_plain_config(options, role).decode("utf-8-sig", "replace"), name) if is_read else {}
+    return laid_over(getattr(options.topology, role), in_file) if options.topology else in_file
 
 
 def replicas_of(options: DockerOptions) -> int:
     """Return the number of replicas of a region with which PD will start."""
-    replicas = options.replicas
-    with contextlib.suppress(UsageError):  # PD says what is wrong with its file
-        replicas = replicas or value_at(plain_settings(options, "pd"), "replication.max-replicas")
+    replicas = options.replicas or value_at(plain_settings(options, "pd"), "replication.max-replicas")
     return replicas if isinstance(replicas, int) else USUAL_REPLICAS
 
 
 def store_layers(options: DockerOptions) -> dict[str, dict[str, Any]]:
     """Return the TiKV settings that override a store's file, by the option that asks for them. Later ones win."""
     layers = {_OPTION_OF_LAYER[name]: layer_named(name) for name in options.kv_layers}
+    if options.topology and options.deep:
+        layers["--deep"] = without_machine(layers["--deep"])
     if options.tick_ms:
         layers["--tick-ms"] = settings_for_tick(options.tick_ms)
     if options.small_limits:

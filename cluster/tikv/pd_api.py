@@ -1,4 +1,4 @@
-"""PD's address and its HTTP API (v1): who leads, where regions are, and orders to move, split and merge them.
+"""PD's HTTP API (v1): who leads, where regions are, and orders to move, split and merge them.
 
 Methods take keys as clients know them. PD stores keys as TiKV sorts them, after the prefix of their keyspace
 (``PdApi.encode``), and the bounds of a ``PdRegion`` are in that form. Raw keys outside a keyspace stay as they are.
@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ipaddress
 import json
 import re
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, Literal, TypeVar
 from urllib.parse import quote
@@ -23,7 +22,7 @@ import msgspec
 
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.disk_size import is_low_space, parse_size
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.cluster.tikv.locations import Location, distance, location_of
 from quorumquake.harness.core.stored_keys import encode_key
 
 T = TypeVar("T")
@@ -71,6 +70,11 @@ class PdRegion(msgspec.Struct, frozen=True):
         """Return whether the encoded key is in the region."""
         return self.start <= encoded and (not self.end or encoded < self.end)
 
+    def on(self, stores: Iterable[StoreInfo]) -> list[StoreInfo]:
+        """Return those of the stores that have a replica: by their ids, but the leader last."""
+        holders = (store for store in stores if store.id in self.stores)
+        return sorted(holders, key=lambda store: (store.id == self.leader, store.id))
+
 
 class StoreInfo(msgspec.Struct, frozen=True):
     """A store as PD knows it.
@@ -80,6 +84,7 @@ class StoreInfo(msgspec.Struct, frozen=True):
         zone: its label ``zone``, for placement rules; empty if it has none.
         status_address: where it serves its metrics; empty if it does not say.
         is_busy: it is catching up, as after a start. PD then gives it neither leaders nor replicas.
+        location: its values for ``PdApi.location_keys``.
     """
 
     id: int
@@ -90,6 +95,18 @@ class StoreInfo(msgspec.Struct, frozen=True):
     zone: str = ""
     status_address: str = ""
     is_busy: bool = False
+    location: Location = ()
+
+    def can_take(self, source: StoreInfo, replicas: Sequence[StoreInfo]) -> bool:
+        """Return whether a region with these ``replicas`` keeps its placement if the one on ``source`` moves here."""
+        if not self.location:
+            return self.zone == source.zone
+        return self.gain(source, replicas) >= 0
+
+    def gain(self, source: StoreInfo, replicas: Sequence[StoreInfo]) -> int:
+        """Return how much farther apart the ``replicas`` of a region are if the one on ``source`` moves here."""
+        others = [each.location for each in replicas if each.id != source.id]
+        return distance(self.location, others) - distance(source.location, others)
 
 
 class MemberInfo(msgspec.Struct, frozen=True):
@@ -128,11 +145,15 @@ class PdApi:
         timeout_s: for each request to a member.
         access: the certificates, and the keyspace of all keys.
 
+    Attributes:
+        location_keys: PD's ``location-labels``, if the harness has given the stores their values.
+
     All methods raise ``PdError``, unless they say otherwise.
     """
 
     def __init__(self, addresses: Sequence[str], timeout_s: float = 3.0, access: Access = PLAIN) -> None:
         self.access = access
+        self.location_keys: Sequence[str] = ()
         self._addresses = list(addresses)
         self._client = access.http_client(timeout_s)
         self._key_prefix = None if access.keyspace else b""
@@ -211,11 +232,11 @@ class PdApi:
     async def stores(self) -> list[StoreInfo]:
         """Return all stores that are not tombstones."""
         found = await self._ask("GET", "/stores")
-        return [_store(entry) for entry in found.get("stores") or ()]
+        return [_store(entry, self.location_keys) for entry in found.get("stores") or ()]
 
     async def store(self, store_id: int) -> StoreInfo:
         """Return one store, even if it is a tombstone."""
-        return _store(await self._ask("GET", f"/store/{store_id}"))
+        return _store(await self._ask("GET", f"/store/{store_id}"), self.location_keys)
 
     async def regions(self) -> list[PdRegion]:
         """Return all regions in the order of their keys."""
@@ -440,18 +461,20 @@ def _json(text: str) -> Any:
         return {}
 
 
-def _store(entry: dict[str, Any]) -> StoreInfo:
+def _store(entry: dict[str, Any], location_keys: Sequence[str]) -> StoreInfo:
     store = entry["store"]
     status = entry.get("status", {})
+    labels = {label["key"]: label.get("value", "") for label in store.get("labels") or ()}
     return StoreInfo(
         id=store["id"],
         address=store.get("address", ""),
         version=store.get("version", ""),
         state=store.get("state_name", ""),
         regions=status.get("region_count", 0),
-        zone=next((label["value"] for label in store.get("labels") or () if label["key"] == "zone"), ""),
+        zone=labels.get("zone", ""),
         status_address=store.get("status_address", ""),
         is_busy=status.get("is_busy", False),
+        location=location_of(labels, location_keys),
     )
 
 
@@ -471,59 +494,3 @@ def region_from(entry: dict[str, Any]) -> PdRegion:
         epoch=(epoch.get("version", 0), epoch.get("conf_ver", 0)),
         lagging=tuple(peer.get("store_id", 0) for peer in lagging),
     )
-
-
-# The URL of a cluster, ``pd://HOST:PORT[,HOST:PORT...]``.
-
-SCHEME: Final = "pd://"
-_EXAMPLE: Final = "expected pd://HOST:PORT[,HOST:PORT...], for example pd://127.0.0.1:2379"
-_NAME: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?\Z")
-_PORT: Final = re.compile(r"[0-9]{1,5}\Z")
-_MAX_PORT: Final = 65_535
-
-
-def parse_pd_url(url: str) -> tuple[str, ...]:
-    """Return the PD addresses of a URL, each ``HOST:PORT``, in the given order.
-
-    A host is a name, an IPv4 address, or an IPv6 address in brackets.
-
-    Raises:
-        UsageError: the URL is malformed; the message says where.
-    """
-    if not url.startswith(SCHEME):
-        raise UsageError(f"{url!r} is not the URL of a cluster: {_EXAMPLE}")
-    rest = url.removeprefix(SCHEME)
-    if not rest:
-        raise UsageError(f"{url!r} contains no address: {_EXAMPLE}")
-    for sign, what in (("@", "a user"), ("/", "a path"), ("?", "a query"), ("#", "a fragment")):
-        if sign in rest:
-            raise UsageError(f"{url!r} contains {what}, which PD does not use: {_EXAMPLE}")
-    addresses = tuple(_address(part, url) for part in rest.split(","))
-    for address in addresses:
-        if addresses.count(address) > 1:
-            raise UsageError(f"{url!r} contains {address} twice: {_EXAMPLE}")
-    return addresses
-
-
-def _address(part: str, url: str) -> str:
-    host, colon, port = part.rpartition(":")
-    if not part:
-        raise UsageError(f"{url!r} contains an empty address: {_EXAMPLE}")
-    if not colon or part.endswith("]"):
-        raise UsageError(f"{part!r} in {url!r} has no port (PD's default is 2379): {_EXAMPLE}")
-    if not _PORT.match(port) or not 0 < int(port) <= _MAX_PORT:
-        raise UsageError(f"{port!r} in {url!r} is not a port (1 to {_MAX_PORT}): {_EXAMPLE}")
-    if not _is_host(host):
-        raise UsageError(f"{host!r} in {url!r} is not a host name or address: {_EXAMPLE}")
-    return f"{host.lower()}:{int(port)}"
-
-
-def _is_host(host: str) -> bool:
-    bracketed = host.startswith("[") and host.endswith("]")
-    if not bracketed and not re.fullmatch(r"[0-9.]+", host):
-        return _NAME.match(host) is not None
-    try:
-        _ = ipaddress.IPv6Address(host[1:-1]) if bracketed else ipaddress.IPv4Address(host)
-    except ValueError:
-        return False
-    return "%" not in host

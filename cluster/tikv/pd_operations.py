@@ -192,18 +192,18 @@ class PdFaults:
         return Evidence(split, {"region": region.id, "new_region": after.id if split else None})
 
     async def transfer_region(self, key: bytes) -> Evidence:
-        """Move a replica of a key's region to another store in its zone; return whether PD confirms the move.
+        """Move a replica of a key's region to another store; return whether PD confirms the move.
 
-        The leader's replica moves only if no other one can.
+        The region keeps its placement. The leader's replica moves only if no other one can.
         """
         region = await self._region(key)
         stores = await self._api.stores()
-        zones = {store.id: store.zone for store in stores}
+        replicas = region.on(stores)
         moves = [
-            (source, store.id)
-            for source in sorted(region.stores, key=lambda store: store == region.leader)
+            (source.id, store.id)
+            for source in replicas
             for store in stores
-            if store.state == "Up" and store.id not in region.stores and store.zone == zones.get(source)
+            if store.state == "Up" and store.id not in region.stores and store.can_take(source, replicas)
         ]
         if not moves:
             return Evidence(verified=False, measured={"region": region.id, "why": "every store has a replica"})
@@ -287,7 +287,7 @@ async def wait_for_store(api: PdApi, address: str) -> Evidence:
     store = await until(find, lambda found: found is not None and found.state == "Up", JOIN_S)
     if store is None or store.state != "Up":
         return Evidence(verified=False, measured={"state": store.state if store else "unknown to PD"})
-    await _move_replica_to(api, store.id)
+    await _move_replica_to(api, store)
     store = await until(find, lambda found: found is not None and found.regions > 0, JOIN_S)
     if store is None:
         return Evidence(verified=False, measured={"state": "PD does not answer"})
@@ -313,17 +313,19 @@ async def _store_at(api: PdApi, address: str) -> StoreInfo | None:
     return next((store for store in await api.stores() if store.address == address), None)
 
 
-async def _move_replica_to(api: PdApi, store: int) -> None:
-    """Move a replica to a new store, which joins the zone of the replica."""
-    zones = {each.id: each.zone for each in await api.stores()}
+async def _move_replica_to(api: PdApi, store: StoreInfo) -> None:
+    """Move a replica to a new store. One without a location joins the zone of the replica."""
+    stores = await api.stores()
     refusal = None
     for region in await api.regions():
-        source = next((peer for peer in region.stores if peer != region.leader), None)
-        if source is not None and store not in region.stores and region.healthy:
-            if zones[source]:
-                await api.set_zone(store, zones[source])
+        replicas = region.on(stores)
+        followers = (each for each in replicas if each.id != region.leader)
+        source = next((each for each in followers if not store.location or store.can_take(each, replicas)), None)
+        if source is not None and store.id not in region.stores and region.healthy:
+            if source.zone and not store.location:
+                await api.set_zone(store.id, source.zone)
             try:
-                await api.transfer_peer(region.id, source, store)
+                await api.transfer_peer(region.id, source.id, store.id)
             except PdError as error:  # PD does something else with this region
                 refusal = error
             else:

@@ -1,4 +1,4 @@
-"""Placement rules of a real cluster: every region has one replica in each zone."""
+"""Placement rules of a real cluster, which deal the replicas of every region to the zones."""
 
 from __future__ import annotations
 
@@ -44,16 +44,18 @@ async def spread_over_zones(api: PdApi) -> None:
         zones = [_zone(number) for number in range(ZONES)]
         for number, store in enumerate(stores):
             await api.set_zone(store.id, _zone(number))
-    await keep_apart(api, zones)
+    zones.sort(key=[store.zone for store in stores].count, reverse=True)  # the first zones get the further replicas
+    await keep_apart(api, zones, max(ZONES, min(await api.replicas(), len(stores))))
 
 
-async def keep_apart(api: PdApi, zones: Sequence[str]) -> None:
-    """Order PD to keep the three replicas of every region in as many of these zones as possible. Raises PdError."""
-    if len(zones) <= ZONES:
-        rules = [_rule(number, [zones[number % len(zones)]]) for number in range(ZONES)]
+async def keep_apart(api: PdApi, zones: Sequence[str], replicas: int) -> None:
+    """Order PD to keep so many replicas of every region in as many of these zones as possible. Raises PdError."""
+    if len(zones) <= replicas:
+        rules = [_rule(number, [zones[number % len(zones)]]) for number in range(replicas)]
     else:
-        rules = [_rule(0, zones) | {"count": ZONES, "location_labels": ["zone"], "isolation_level": "zone"}]
-    unused = [{"action": "del", "group_id": _GROUP, "id": f"{_PREFIX}{number}"} for number in range(len(rules), ZONES)]
+        rules = [_rule(0, zones) | {"count": replicas, "location_labels": ["zone"], "isolation_level": "zone"}]
+    numbers = range(len(rules), max(ZONES, replicas))  # of rules that a killed run may have left
+    unused = [{"action": "del", "group_id": _GROUP, "id": f"{_PREFIX}{number}"} for number in numbers]
     await api.change_rules([*rules, *unused])
 
 

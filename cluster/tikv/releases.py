@@ -30,6 +30,8 @@ MODES_SINCE: Final[Mapping[str, Release]] = {
 FAIR_LOCKS_SINCE: Final[Release] = (7, 1, 0)  # the first release with long-term support that has them
 KEYSPACES_SINCE: Final[Release] = (7, 1, 0)  # API version 2 needs them in PD
 LIVE_SETTINGS_SINCE: Final[Release] = (7, 5, 0)  # an older store writes each change into its file
+TITAN_REFUSES_TTL_SINCE: Final[Release] = (7, 5, 1)
+IN_MEMORY_REFUSES_TTL_SINCE: Final[Release] = (8, 5, 0)  # the in-memory engine
 # For the steps of ``fuzz``: a release that has the call, as have all later ones.
 CALLS_SINCE: Final[Mapping[str, Release]] = {
     **MODES_SINCE,

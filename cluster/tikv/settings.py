@@ -38,3 +38,9 @@ def laid_over(below: Any, above: Any) -> Any:
 def as_lines(settings: Table) -> list[str]:
     """Return a line of TOML for each key."""
     return [f"{key} = {toml_value(value)}" for key, value in settings.items()]
+
+
+def table_with(key: str, value: Any) -> dict[str, Any]:
+    """Return the settings that have only this key."""
+    name, dot, rest = key.partition(".")
+    return {name: table_with(rest, value) if dot else value}

@@ -7,7 +7,6 @@ harness adds only keys without which this machine or this run cannot work.
 from __future__ import annotations
 
 import functools
-import re
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
@@ -15,16 +14,19 @@ from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.cluster.tikv import leases
 from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
 from quorumquake.cluster.tikv.layout import config_of, plain_settings, replicas_of, store_layers
+from quorumquake.cluster.tikv.machine_limits import for_free_space, for_open_files, why_too_many_files
+from quorumquake.cluster.tikv.machine_share import FEWEST_THREADS, is_pool
 from quorumquake.cluster.tikv.outage_settings import SHORT_DOWN_TIME, STORE_DOWN_TIME, replacement_timers
+from quorumquake.cluster.tikv.refused_settings import why_refused
 from quorumquake.cluster.tikv.release_notices import bug_notices, limit_notices, settings_against_bugs
 from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.timers import timers_of
-from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, can_vary, draw_settings, refuses_titan
+from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, can_vary, draw_settings
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
-from quorumquake.harness.core.errors import QuorumquakeError, UsageError
+from quorumquake.harness.core.errors import QuorumquakeError
 from quorumquake.harness.core.stall_bound import Timers
 
 ONE_REPLICA: Final = (
@@ -32,27 +34,6 @@ ONE_REPLICA: Final = (
     "too little"
 )
 _SMALLEST_INGESTED: Final = "server.snap-min-ingest-size"  # 2 MB by default, which is more than our regions have
-
-# TiKV refuses to start unless it may open the files of both databases, and some more. Titan doubles the first number.
-_KV_FILES = "rocksdb.max-open-files"
-_RAFT_FILES = "raftdb.max-open-files"
-_TITAN: Final = "rocksdb.titan.enabled"
-_DEFAULT_FILES: Final = 40_960
-_OTHER_FILES: Final = 1_000
-_FEW_FILES: Final = 1_024
-
-# TiKV refuses writes if less than its reserve is free: by default 5 GB, or 5 % of the disk. It allocates a fifth of it.
-_DEFAULT_RESERVE: Final = 5 << 30
-_ROOM: Final = 1 << 30  # for the data of a run
-
-
-def refusal_in(output: str) -> str:
-    """Return the first fatal error in the output of ``tikv-server --config-check``; empty if there is none.
-
-    An unknown key is not fatal.
-    """
-    found = re.search(r"^(?:failed to validate config|invalid .*configuration).*", output, re.MULTILINE)
-    return found[0] if found else ""
 
 
 class RunNeeds(NamedTuple):
@@ -105,7 +86,7 @@ class StoreSetup:
     @functools.cached_property
     def _given(self) -> dict[str, Any]:
         """The user's settings; none without a file."""
-        return plain_settings(self._options, "tikv") if self._options.kv_config else {}
+        return plain_settings(self._options, "tikv") if self._options.files_of("tikv") else {}
 
     @functools.cached_property
     def _chosen(self) -> Table:
@@ -114,23 +95,16 @@ class StoreSetup:
         return functools.reduce(laid_over, layers, plain_settings(self._options, "tikv"))
 
     @functools.cached_property
-    def _given_for_pd(self) -> dict[str, Any] | UsageError:
-        """The user's settings of PD, or why we cannot read them. PD then gets the file as it is, and judges it."""
-        try:
-            return plain_settings(self._options, "pd") if self._options.pd_config else {}
-        except UsageError as error:
-            return error
-
-    @functools.cached_property
     def _fitted(self) -> dict[str, Fitted]:
         """The user's settings by role, with paths, addresses and logs that fit a cluster in Docker."""
-        of_pd = {} if isinstance(self._given_for_pd, UsageError) else self._given_for_pd
+        of_pd = plain_settings(self._options, "pd") if self._options.files_of("pd") else {}
         return {"tikv": fit_settings("tikv", self._given), "pd": fit_settings("pd", of_pd)}
 
-    def config(self, role: str) -> bytes:
-        """Return the configuration file of a server."""
+    def config(self, role: str, labels: Table | None = None) -> bytes:
+        """Return the configuration file of a server. A store also gets the ``labels``."""
         settings, changes = self._fitted[role]
-        return config_of(self._options, role, [*self.added(), *self.varied()], settings if changes else None)
+        on_top = [*self.added(), *self.varied(), *as_lines({"server.labels": labels} if labels else {})]
+        return config_of(self._options, role, on_top, settings if changes else None)
 
     def files(self, role: str) -> dict[str, bytes]:
         """Return the other files that a server needs before it starts, by their paths."""
@@ -152,6 +126,10 @@ class StoreSetup:
         """Return whether the stores refuse transactions."""
         return bool(value_at(self._chosen, "storage.enable-ttl")) and value_at(self._chosen, "storage.api-version") != 2
 
+    def why_refused(self) -> str:
+        """Return what TiKV would refuse in these settings; empty if we know of nothing."""
+        return why_refused(self._chosen, self.version)
+
     def why_no_drift(self) -> str:
         """Return why clock drift would make the stores' leader leases unsafe; empty if it would not.
 
@@ -162,11 +140,7 @@ class StoreSetup:
     def why_too_many_files(self) -> str:
         """Return a sentence if a store certainly wants more open files than it may have; else nothing."""
         added = {key: value for settings in self._additions.values() for key, value in settings.items()}
-        needed = self._files_needed(added, has_titan=value_at(self._chosen, _TITAN, default=False))
-        limit = self._find_limits().open_files
-        if limit is None or needed <= limit:
-            return ""
-        return f"{_KV_FILES} and {_RAFT_FILES} need {needed:,} open files, and a container may have {limit:,} here"
+        return why_too_many_files(self._chosen, added, self._find_limits())
 
     def varied(self) -> list[str]:
         """Return the random TiKV settings for ``--vary-settings`` as lines of TOML; empty without that option."""
@@ -180,6 +154,8 @@ class StoreSetup:
             varies_log=has_short_log and self._needs.raft_faults,
             has_outages=self._needs.outages,
         )
+        if self._options.topology:
+            drawn = {key: each for key, each in drawn.items() if not is_pool(key) or each >= FEWEST_THREADS}
         return as_lines({key: each for key, each in drawn.items() if can_vary(self.version, key)})
 
     def added(self) -> list[str]:
@@ -199,20 +175,19 @@ class StoreSetup:
 
     def notes(self) -> list[str]:
         """Return messages for the user on settings that were added or overridden, and on ignored or risky ones."""
-        file = self._options.kv_config or "the settings of the stores"
+        file = self._options.files_of("tikv") or "the settings of the stores"
         notes = [
             f"added to {file}, because {why}: {', '.join(as_lines(each))}" for why, each in self._additions.items()
         ]
         notes += [f"{option} changes keys of {file}: {', '.join(each)}" for option, each in self.overridden().items()]
-        for role, name in (("tikv", file), ("pd", self._options.pd_config)):
+        pd_file = self._options.files_of("pd")
+        for role, name in (("tikv", file), ("pd", pd_file)):
             reasons = self._fitted[role].by_reason().items()
             notes += [f"changed in {name}, because {why}: {', '.join(each)}" for why, each in reasons]
-        if self._options.pd_config and SINGLE_CHANGES in (self._options.small_limits or ""):
-            notes.append(f"--small-limits overrides {self._options.pd_config} with enable-joint-consensus = false")
+        if pd_file and SINGLE_CHANGES in (self._options.small_limits or ""):
+            notes.append(f"--small-limits overrides {pd_file} with enable-joint-consensus = false")
         if self._needs.lost_store:
             notes += self._notes_on_lost_store()
-        if isinstance(self._given_for_pd, UsageError):
-            notes.append(f"warning: PD gets its paths, addresses and logs unchecked, because {self._given_for_pd}")
         notes += [f"warning: {each}" for each in self.release_warnings()]
         if replicas_of(self._options) == 1 and self._needs.store_faults:
             notes.append(f"warning: {ONE_REPLICA}")
@@ -220,16 +195,16 @@ class StoreSetup:
 
     def release_warnings(self) -> list[str]:
         """Return sentences on the limits that this version ignores, and on a known bug that the user's file allows."""
-        bugs = bug_notices(self.version, self._chosen) if self._options.kv_config else []
+        bugs = bug_notices(self.version, self._chosen) if self._options.files_of("tikv") else []
         return [*limit_notices(self.version, self._options.small_limits), *bugs]
 
     def _notes_on_lost_store(self) -> list[str]:
         options = self._options
         notes = []
         if keys := [key for key in replacement_timers(self._chosen) if value_at(self._given, key) is not None]:
-            notes.append(f"the outage replaces the values in {options.kv_config} of {', '.join(keys)}")
-        if options.pd_config:
-            notes.append(f'the outage overrides {options.pd_config} with {STORE_DOWN_TIME} = "{SHORT_DOWN_TIME}"')
+            notes.append(f"the outage replaces the values in {options.files_of('tikv')} of {', '.join(keys)}")
+        if pd_file := options.files_of("pd"):
+            notes.append(f'the outage overrides {pd_file} with {STORE_DOWN_TIME} = "{SHORT_DOWN_TIME}"')
         return notes
 
     def describe(self) -> dict[str, list[str]]:
@@ -257,9 +232,11 @@ class StoreSetup:
             found["small snapshots would not be ingested as files"] = {_SMALLEST_INGESTED: "0KB"}
         if self._needs.lost_store:  # they depend on each other, so they also replace the user's values
             found["PD must replace a store's replicas within one outage"] = replacement_timers(self._chosen)
-        if not self._options.kv_config:
+        if not self._options.files_of("tikv"):
             return found | (settings_against_bugs(self.version) or settings_against_bugs(last))
-        found |= self._for_open_files() | self._for_free_space()
+        found |= for_open_files(self._chosen, self._find_limits)
+        if not self._options.disks:  # such disks are as large as needed
+            found |= for_free_space(self._chosen, self._options.kv, self._find_limits)
         if value_at(self._chosen, "storage.api-version") == 2 and self._lacks("storage.enable-ttl"):
             found["API version 2 requires it"] = {"storage.enable-ttl": True}
         if self._needs.stale_reads and self._lacks("resolved-ts.advance-ts-interval"):
@@ -268,28 +245,3 @@ class StoreSetup:
             lease = f"{leases.longest_safe_lease_ms(self._chosen)}ms"
             found["a longer lease is not safe while clocks drift"] = {leases.LEASE: lease}
         return found
-
-    def _for_open_files(self) -> dict[str, dict[str, Any]]:
-        open_keys = [key for key in (_KV_FILES, _RAFT_FILES) if self._lacks(key)]
-        if not open_keys or (limit := self._find_limits().open_files) is None:
-            return {}
-        may_have_titan = value_at(self._chosen, _TITAN, not refuses_titan(self._chosen))
-        added: dict[str, Any] = {}
-        for key in open_keys:
-            if self._files_needed(added, has_titan=may_have_titan) > limit:
-                added[key] = _FEW_FILES
-        return {f"a container may open only {limit:,} files here": added} if added else {}
-
-    def _files_needed(self, added: Table, *, has_titan: bool) -> int:
-        numbers = [value_at(self._chosen, key, added.get(key, _DEFAULT_FILES)) for key in (_KV_FILES, _RAFT_FILES)]
-        kv_files, raft_files = (each if isinstance(each, int) else 0 for each in numbers)  # TiKV refuses another type
-        return kv_files * (2 if has_titan else 1) + raft_files + _OTHER_FILES
-
-    def _for_free_space(self) -> dict[str, dict[str, Any]]:
-        if self._options.disks or not self._lacks("storage.reserve-space"):  # such disks are as large as needed
-            return {}
-        limits = self._find_limits()
-        reserve = max(_DEFAULT_RESERVE, limits.disk_size // 20)
-        if limits.free_space is None or limits.free_space > reserve + self._options.kv * reserve // 5 + _ROOM:
-            return {}
-        return {f"Docker's disk has only {limits.free_space / 1e9:.1f} GB free": {"storage.reserve-space": "0MB"}}

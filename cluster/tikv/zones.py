@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 from itertools import combinations
@@ -13,7 +14,7 @@ from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.linux.delays import CLIENTS, Delays
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.pd_api import PdError, until
-from quorumquake.cluster.tikv.placement import ZONES, find_replicas, is_spread, keep_apart, remove_rules
+from quorumquake.cluster.tikv.placement import Placed, find_replicas, is_spread, keep_apart, remove_rules
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 SPREAD_S: Final = 120.0  # for PD to move the replicas into their zones
@@ -57,16 +58,24 @@ class ZonedCluster:
         api = self._cluster.api
         names = self.zones.names
 
-        async def label() -> bool:
-            for store in await api.stores():
+        async def label() -> int:
+            stores = await api.stores()
+            for store in stores:
                 if zone := self._zone_of.get(self._cluster.servers.name_at(store.address)):
                     await api.set_zone(store.id, zone)
             self._has_rules = True
-            await keep_apart(api, names)
-            return True
+            replicas = min(await api.replicas(), len(stores))
+            await keep_apart(api, names, replicas)
+            return replicas
 
-        is_done = partial(is_spread, zones=min(len(names), ZONES))
-        regions = await until(label, bool, SPREAD_S) and await until(partial(find_replicas, api), is_done, SPREAD_S)
+        replicas = await until(label, bool, SPREAD_S) or 0
+
+        def is_done(regions: Sequence[Placed]) -> bool:
+            shares = (Counter(region.zones).values() for region in regions)
+            is_even = all(sum(each) == replicas and max(each) - min(each) <= 1 for each in shares)
+            return is_even and is_spread(regions, min(len(names), replicas))
+
+        regions = replicas and await until(partial(find_replicas, api), is_done, SPREAD_S)
         if not regions or not is_done(regions):
             raise EnvironmentFailure(f"PD did not spread the replicas over the zones within {SPREAD_S:g} s")
 

@@ -215,6 +215,7 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
     if gate.known:
         common |= read_options({"known": gate.known}, KNOWN)
     of_runs = ("out", "known", "only-new", "hosts", "trace-url", "deep", "no-keep-data", *OF_RULES, *ACCESS, *CLIENT)
+    of_runs += ("topology",)
     common = with_typed(common, {name: typed[name] for name in of_runs if name in typed})
     clusters = [{"version": version} for version in gate.versions] or [{}]
     if gate.upgrade:

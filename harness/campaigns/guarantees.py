@@ -24,6 +24,7 @@ from quorumquake.harness.core.text import count, either, upper_first
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.run.clusters import make_cluster, why_unsupported
 from quorumquake.harness.run.plan import added_workloads, defaults_of, plan_run, spec_of, used_client
+from quorumquake.harness.run.servers import options_of_topology
 from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.fault import Wording
 from quorumquake.nemesis.registry import ALL, wording_of
@@ -137,6 +138,12 @@ def _choose(typed: Mapping[str, Any]) -> dict[str, Guarantee]:
     return {name: known[name] for name in names} or known
 
 
+def _enough_stores(guarantee: Guarantee, workload: str, common: Mapping[str, Any]) -> dict[str, int]:
+    """Return the option ``kv`` if a promise needs more stores than a run with the ``common`` options has."""
+    chosen = {"kv": SERVERS["kv"].default, **defaults_of(workload, common), **common, **options_of_topology(common, {})}
+    return {"kv": guarantee.stores} if guarantee.stores > chosen["kv"] else {}
+
+
 def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: float | None) -> Iterator[RunSpec]:
     """Yield a run spec for each workload of a promise, without the faults that the cluster does not support."""
     cluster = cluster_in(common)
@@ -144,8 +151,7 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
     faults = {"nemesis": (ALL,)} if cluster.owned else {}
     possible = guarantee.nemesis or (None if cluster.simulated else REAL_FAULTS)
     for number, (workload, options) in enumerate(guarantee.workloads):
-        stores = {"kv": SERVERS["kv"].default, **defaults_of(workload, common), **common}["kv"]
-        servers = {"kv": max(guarantee.stores, stores)} if cluster.new_servers else {}
+        servers = _enough_stores(guarantee, workload, common) if cluster.new_servers else {}
         elsewhere = bug.startswith(APPLICATION) and bug not in mistakes(workload)
         given = {name: value for name, value in common.items() if name != "bug" or not elsewhere}
         own = {"max_recovery": round(max_recovery_s)} if workload == "recovery" and max_recovery_s else options

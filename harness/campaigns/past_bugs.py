@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.harness.campaigns.batch import publish, run_trials
 from quorumquake.harness.campaigns.fuzz.tally import TRACES
 from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
@@ -55,7 +56,11 @@ def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path |
 def _trial_of(file: Path, options: Mapping[str, Any]) -> Trial:
     if file.suffix == ".json":
         return ProgramTrial(file, options)
-    return RunTrial(read_scenario(file, {**options, "no-keep-data": True}).spec)
+    options = {**options, "no-keep-data": True}
+    spec = read_scenario(file, {name: value for name, value in options.items() if name != "topology"}).spec
+    if "topology" in options and (own := spec.docker):  # the faults of a scenario are written for its own servers
+        spec = read_scenario(file, {**options, "pd": own.pd, "kv": own.kv, "replicas": replicas_of(own)}).spec
+    return RunTrial(spec)
 
 
 def unknown_without_sequence(name: str, outcome: RunOutcome, trial: Trial) -> RunOutcome:

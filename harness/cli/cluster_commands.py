@@ -18,12 +18,13 @@ from quorumquake.cluster.restored_docker import RestoredCluster
 from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned, layout_of
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config.cluster_choice import KEPT, parse_cluster
-from quorumquake.harness.config.given_options import docker_options, read_file
+from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.history.kept_data import KeptData, read_kept_data
 from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.run_folder import Journal, RunFolder, open_entries
+from quorumquake.harness.run.servers import servers_of
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.nemesis.journal_healing import heal_from_journal
 from quorumquake.reports.console import as_json, say, show
@@ -31,7 +32,7 @@ from quorumquake.reports.console import as_json, say, show
 
 def up(name: str, typed: dict[str, Any], config: Path | None) -> ExitCode:
     """Start a cluster, wait until it serves requests, and print the value of ``--cluster`` for it."""
-    options = docker_options({**read_file(config, Path.cwd()), **typed})
+    options = servers_of(typed, read_file(config, Path.cwd()))
     cluster = DockerCluster.new(options, name)
     for note in cluster.setup.notes():
         say(note)

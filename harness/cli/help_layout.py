@@ -24,6 +24,7 @@ COMMANDS_BY_TASK: Final = {
 _FIRST_OPTIONS: Final = (
     "--cluster",
     "--version",
+    "--topology",
     "--nemesis",
     "--time-limit",
     "--deep",

@@ -56,6 +56,9 @@ _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the
 _DOCTOR_CLUSTER: Final = {
     "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
 }
+_OF_RELEASE: Final = {
+    name: SERVERS[name] for name in ("topology", "version", "pd-image", "kv-image", "subnet", "debug-info")
+}
 _REAL_CLUSTER: Final = {
     "cluster": replace(
         RUN["cluster"],
@@ -218,7 +221,7 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
     },
     _REAL_CLUSTER,
     ACCESS,
-    {name: SERVERS[name] for name in ("version", "pd-image", "kv-image", "subnet", "debug-info")},
+    _OF_RELEASE,
     TEST_DRIVER,
 )
 def try_driver(typed: dict[str, Any]) -> ExitCode:
@@ -234,6 +237,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
 @click.argument("file", type=click.Path(path_type=Path))
 @takes(
     {name: RUN[name] for name in ("deep", "only-new", *OF_RULES)},
+    {"topology": SERVERS["topology"]},
     CLIENT,
     ACCESS,
     HOSTS,
@@ -254,7 +258,7 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
 
 @cli.command("past-bugs")
 @click.argument("names", metavar="[NAME]...", nargs=-1)
-@takes({name: SERVERS[name] for name in ("version", "pd-image", "kv-image", "subnet", "debug-info")}, OUT, OUTPUT)
+@takes(_OF_RELEASE, OUT, OUTPUT)
 @_JUNIT
 def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Test a release for bugs that TiKV once had.

@@ -23,13 +23,14 @@ from quorumquake.harness.config.options import (
     DockerOptions,
     without_programs,
 )
-from quorumquake.harness.config.toml_file import read_text, read_toml
+from quorumquake.harness.config.toml_file import parse_toml, read_text, read_toml
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import WorkloadOption
 from quorumquake.harness.core.replaced import warn_replaced
 
 DEFAULT_KEYSPACE: Final = "DEFAULT"  # PD always has it
 RESERVED_ADDRESSES: Final = 8  # of a subnet: its own, the host's, broadcast, and some for stores that join later
+_YAML: Final = re.compile(r"\A(?:[ \t]*(?:#.*)?\r?\n)*(?:---|[\w.-]+:(?:\s|\Z))")  # the first line with content
 
 
 def read_options(
@@ -108,6 +109,8 @@ def with_typed(file: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, A
 def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of ``RunOptions``. Typed options override the file, and the file overrides the defaults.
 
+    Commands call it through ``harness.run.servers``, which reads ``--topology`` first.
+
     Raises:
         UsageError: an option has no effect on the cluster.
     """
@@ -128,7 +131,7 @@ def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, A
         chosen.pop("keyspace", None)  # the keyspace in the file belongs to another cluster
     version_in_file = None
     if cluster.new_servers:
-        version_in_file = _api_version_in_file(chosen)
+        version_in_file = api_version_in_files(chosen)
         chosen |= _api_version_options(chosen, version_in_file)
     fields = fields_of(RUN, chosen, cluster)
     if fields["mapping"]:
@@ -153,10 +156,26 @@ def _api_version_options(chosen: Mapping[str, Any], version_in_file: Any) -> dic
     return {} if version else {"api-version": 2}
 
 
-def _api_version_in_file(chosen: Mapping[str, Any]) -> Any:
-    """Return ``storage.api-version`` in the file of ``--kv-config``; None if nothing sets it."""
-    storage = read_toml(Path(chosen["kv-config"])).get("storage") if chosen.get("kv-config") else None
-    return storage.get("api-version") if isinstance(storage, dict) else None
+def api_version_in_files(chosen: Mapping[str, Any]) -> Any:
+    """Return ``storage.api-version`` of ``--kv-config``, or else of ``--topology``; None if nothing sets it."""
+    files = [read_settings(chosen["kv-config"])] if chosen.get("kv-config") else []
+    files += [chosen["topology"].tikv] if chosen.get("topology") else []
+    tables = (each.get("storage") for each in files)
+    return next((each["api-version"] for each in tables if isinstance(each, dict) and "api-version" in each), None)
+
+
+def read_settings(file: str) -> dict[str, Any]:
+    """Return the content of the file for ``--kv-config`` or ``--pd-config``. Raises UsageError."""
+    content = read_text(Path(file))
+    try:
+        return parse_toml(content, file)
+    except UsageError:
+        if not _YAML.search(content):
+            raise
+    raise UsageError(
+        f"{file} is YAML, not TOML: give a TiUP topology or a TidbCluster manifest to --topology, or name a server's "
+        "own file, such as conf/pd.toml or conf/tikv.toml in its deploy folder"
+    )
 
 
 def cluster_in(options: Mapping[str, Any]) -> ClusterChoice:
@@ -188,7 +207,7 @@ def docker_options(chosen: Mapping[str, Any]) -> DockerOptions:
     Raises:
         UsageError: the subnet is too small, or the file of ``--kv-config`` is not TOML.
     """
-    return _docker_options(chosen, _api_version_in_file(chosen))
+    return _docker_options(chosen, api_version_in_files(chosen))
 
 
 def _docker_options(chosen: Mapping[str, Any], version_in_file: Any) -> DockerOptions:

@@ -11,6 +11,8 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.harness.config.cluster_choice import SIMULATED, ClusterChoice, parse_cluster
+from quorumquake.harness.config.deployment import TOPOLOGY, Deployment, Labels
+from quorumquake.harness.config.image_names import image_name, image_tag
 from quorumquake.harness.config.library_facts import Library, LibraryFacts
 from quorumquake.harness.config.option_table import (
     DOCKER,
@@ -61,15 +63,23 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import SECOND
 
+MOST_REPLICAS: Final = 9
+
 
 @dataclass(frozen=True, kw_only=True)
 class DockerOptions:
     """The servers of a cluster in Docker."""
 
+    topology: Deployment | None = docker_option(  # noqa: RUF009 (it returns a field)
+        None,
+        TOPOLOGY,
+        "TiUP topology or TidbCluster manifest: the cluster gets its version, settings, replicas and labels.",
+        off=None,
+    )
     pd: int = docker_option(3, whole_number(1, 9), "PD members of a cluster in Docker.")
     kv: int = docker_option(3, whole_number(1, 50), "TiKV stores of a cluster in Docker.")
     replicas: int | None = docker_option(
-        None, whole_number(1, 9), "Replicas of each region. [default: as in --pd-config, else 3]", off=None
+        None, whole_number(1, MOST_REPLICAS), "Replicas of each region. [default: as in --pd-config, else 3]", off=None
     )
     tick_ms: int | None = docker_option(
         None,
@@ -77,9 +87,11 @@ class DockerOptions:
         "Raft's tick in milliseconds; elections, leases and faults scale with it. [default: as in the settings]",
         off=None,
     )
-    pd_image: str = docker_option("pingcap/pd", text("IMAGE"), "Image of PD, without a tag.")
-    kv_image: str = docker_option("pingcap/tikv", text("IMAGE"), "Image of TiKV, without a tag.")
-    version: str = docker_option("v8.5.4", text("TAG"), "Release in Docker: the tag of the images of PD and TiKV.")
+    pd_image: str = docker_option("pingcap/pd", image_name("pd-image"), "Image of PD, without a tag.")
+    kv_image: str = docker_option("pingcap/tikv", image_name("kv-image"), "Image of TiKV, without a tag.")
+    version: str = docker_option(
+        "v8.5.4", image_tag("version"), "Release in Docker: the tag of the images of PD and TiKV."
+    )
     subnet: str = docker_option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.")
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
@@ -93,6 +105,7 @@ class DockerOptions:
     api_v2: bool = False  # whether the settings of API version 2 lie over it
     api_v1: bool = False  # forces API version 1 if the user's file asks for 2
     keyspace: str = ""  # one that PD creates besides DEFAULT
+    labels: Labels | None = None  # None: the harness gives the stores none
     disks: bool = docker_option(False, FLAG, "Give each node its own disk, which the faults of disks need.", off=False)
     debug_info: str | None = docker_option(
         None,
@@ -101,6 +114,11 @@ class DockerOptions:
         "in each store of a published image. [default: auto, which drops it if memory is short]",
         off=None,
     )
+
+    def files_of(self, role: str) -> str:
+        """Return the names of the user's files with settings for ``pd`` or ``tikv``; empty if ours count."""
+        files = (self.topology and self.topology.file, self.pd_config if role == "pd" else self.kv_config)
+        return " and ".join(filter(None, files))
 
     @property
     def kv_layers(self) -> tuple[str, ...]:
@@ -302,7 +320,7 @@ class RunOptions:
     )
     upgrade_to: str = fault_option(
         "",
-        text("TAG"),
+        image_tag("upgrade-to", may_be_empty=True),
         "Upgrade the nodes during the run, one by one, to the images with this tag.",
         needs=DOCKER,
         off="",

@@ -12,7 +12,15 @@ from typing import Any, BinaryIO, Final
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.input_limits import NAME, TOML_KEY, TOML_NESTING, TOML_SIZE, TOML_TABLES, read_limited
+from quorumquake.harness.core.input_limits import (
+    NAME,
+    TOML_KEY,
+    TOML_NESTING,
+    TOML_SIZE,
+    TOML_TABLES,
+    InputLimit,
+    read_limited,
+)
 
 _UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
@@ -55,15 +63,15 @@ def read_toml(path: Path, open_file: Callable[[Path], BinaryIO] = _open) -> dict
     return parse_toml(read_text(path, open_file), str(path))
 
 
-def read_text(path: Path, open_file: Callable[[Path], BinaryIO] = _open) -> str:
-    """Return the text of a TOML file, without a byte order mark.
+def read_text(path: Path, open_file: Callable[[Path], BinaryIO] = _open, limit: InputLimit = TOML_SIZE) -> str:
+    """Return the text of a user's file, without a byte order mark.
 
     Raises:
         UsageError: it cannot be read, is too large, or is not in UTF-8.
     """
     try:
         with open_file(path) as file:
-            data = read_limited(file, path, TOML_SIZE)
+            data = read_limited(file, path, limit)
     except OSError as error:
         raise UsageError(f"cannot read {path}: {error.strerror}") from None
     if data.startswith(_UTF_16) or b"\0" in data[:4]:

@@ -155,11 +155,11 @@ TABLE: Final = (
     NemesisRow("delay", "messages are late, also on a kernel without netem", [
         KindRow("delay", "network_faults", "{nodes} had a slow network {when}"),
     ]),
-    NemesisRow("zone-loss", "all servers of a zone are killed or cut off; needs --zones", [
+    NemesisRow("zone-loss", "all servers of a zone are killed or cut off; needs --zones or --topology", [
         KindRow("zone-loss", "network_faults", "The zone of {nodes} was cut off {when}", {
             "dead": "The zone of {nodes} was down {when}",
         }),
-    ], is_explored=False),  # rounds have no zones
+    ], is_explored=False),  # only a search with a topology has zones
     NemesisRow("clock-beyond", "monotonic clocks step back: more than TiKV promises to survive", [
         KindRow("clock-step", "clock_faults", _STEPPED, beyond_assumptions=True),
     ]),

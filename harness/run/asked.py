@@ -11,13 +11,13 @@ from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO, LibraryChoice, choose_library
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import ClusterChoice, parse_cluster
-from quorumquake.harness.config.given_options import run_fields
 from quorumquake.harness.config.option_types import AUTO
 from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.run.chosen_driver import driver_of
 from quorumquake.harness.run.clusters import faults_on_hosts
+from quorumquake.harness.run.servers import fields_of_run
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL, SETS
 from quorumquake.workloads.parts.registry import APPLICATION, mistake_option, options_in_file, workload_options
@@ -63,7 +63,7 @@ def read_asked_run(workload: str, typed: Mapping[str, Any], file: Mapping[str, A
         typed["workload-opt"] = {**typed.get("workload-opt", {}), **mistake_option(workload, bug)}
         typed.pop("bug", None)
         file.pop("bug", None)
-    fields = run_fields(typed, file)
+    fields = fields_of_run(typed, file)
     cluster = parse_cluster(fields["cluster"])
     nemeses = _nemesis_names(fields, cluster)
     library = _client_library(fields, cluster)

@@ -25,6 +25,7 @@ from quorumquake.cluster.sql.store import NO_TIMESTAMPS
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import ONLY_RAW_KEYS
 from quorumquake.cluster.tikv.clients.library import require_access
+from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup
 from quorumquake.harness.check.one_history import has_tikv_transactions, tests_the_level
@@ -171,7 +172,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
         cluster.set_up_for(needs_of(options))
         cluster.memory.joining = int("membership" in options.nemesis)
         if options.uses_library and not options.uses_raw and cluster.setup.serves_only_raw_keys():
-            raise UsageError(f"{servers.kv_config} {ONLY_RAW_KEYS}")
+            raise UsageError(f"{servers.files_of('tikv')} {ONLY_RAW_KEYS}")
     cluster.api.use_keys_of(Access.of(options))
     cluster.client_links.proxy = proxy
     cluster.needs_failpoints = FAILPOINTS in options.nemesis
@@ -201,7 +202,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
 def timers_for(options: RunOptions) -> Timers:
     """Return the timers that a new cluster in Docker, or a simulated one, will have. It needs no engine."""
     if options.docker:
-        return StoreSetup(options.docker, RunNeeds()).timers()
+        return ClusterSetup(options.docker, RunNeeds()).timers()
     return facilities_of(SimCluster(Streams(options.seed), deep=options.deep)).timers()
 
 

@@ -11,6 +11,7 @@ import msgspec
 from quorumquake.cluster.api import RELAY_RAFT, Capability, Cluster
 from quorumquake.cluster.facilities import UserHosts, facilities_of
 from quorumquake.cluster.tikv.layout import replicas_of
+from quorumquake.cluster.tikv.store_labels import why_not_replaced
 from quorumquake.harness.config.fault_choice import MINUS, FaultChoice
 from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -153,7 +154,12 @@ def topology_of(options: RunOptions, cluster: Cluster, workload: Workload, selec
         return topology
     # Stored runs without Raft faults must draw the same faults again, and these never depended on --pd-config.
     replicas = replicas_of(servers) if {RAFT, OUTAGE} & set(options.nemesis) else servers.replicas or topology.replicas
-    return msgspec.structs.replace(topology, replicas=replicas, tick_ms=servers.tick_ms or topology.tick_ms)
+    return msgspec.structs.replace(
+        topology,
+        replicas=replicas,
+        tick_ms=servers.tick_ms or topology.tick_ms,
+        why_not_replaced=why_not_replaced(servers.labels, replicas),
+    )
 
 
 def make_schedule(

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import dataclasses
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, get_args
 
 import msgspec
 
 from quorumquake.cluster.api import Locks, ReadFrom
+from quorumquake.harness.config.deployment import Deployment
 from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_types import DURATION, MOMENT, choice, whole_number
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
@@ -116,7 +117,9 @@ def scenario_text(scenario: Scenario) -> str:
     for name, option in _OPTIONS.items():
         if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
             value = getattr(holder, option.field)
-            if value is not None and value is not False and value not in ("", {}):
+            if isinstance(value, Deployment):
+                lines += _deployment_lines(value)
+            elif value is not None and value is not False and value not in ("", {}):
                 lines.append(f"{name} = {toml_value(_time(value * SECOND) if option.type is DURATION else value)}")
     if spec.operations is not None:
         lines += ["", _list("operations", map(_operation_table, spec.operations))]
@@ -124,7 +127,14 @@ def scenario_text(scenario: Scenario) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _list(name: str, tables: Iterable[Mapping[str, Any]]) -> str:
+def _deployment_lines(deployment: Deployment) -> Iterator[str]:
+    """Yield the content of a topology, so that the scenario needs no file."""
+    for name, value in msgspec.to_builtins(deployment).items():
+        key = f"topology.{name}"
+        yield _list(key, value) if isinstance(value, list) and value else f"{key} = {toml_value(value)}"
+
+
+def _list(name: str, tables: Iterable[Any]) -> str:
     return "\n".join([f"{name} = [", *(f"  {toml_value(table)}," for table in tables), "]"])
 
 
@@ -195,7 +205,7 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
 
 def _files_beside(path: Path, given: Mapping[str, Any]) -> dict[str, str]:
     """Return the paths of the servers' settings that lie beside the scenario, and not in the working directory."""
-    files = {name: given[name] for name in ("kv-config", "pd-config") if isinstance(given.get(name), str)}
+    files = {name: given[name] for name in ("topology", "kv-config", "pd-config") if isinstance(given.get(name), str)}
     return {
         name: str(path.parent / file)
         for name, file in files.items()

@@ -15,9 +15,9 @@ _SHOWN: Final = 12  # digits of the commit
 
 @functools.cache
 def own_version() -> str:
-    """Return the version, such as ``0.4.0``.
+    """Return the version, such as ``0.5.0``.
 
-    If this is a checkout of the repository, or pip installed it from one, the commit follows: ``0.4.0+g1f0c5ae2b7d9``.
+    If this is a checkout of the repository, or pip installed it from one, the commit follows: ``0.5.0+g1f0c5ae2b7d9``.
     """
     try:
         installed = importlib.metadata.distribution("quorumquake")

@@ -20,11 +20,12 @@ from quorumquake.harness.campaigns.driver_contract.raw_calls import RAW_CALLS
 from quorumquake.harness.campaigns.driver_contract.suite import TESTS, TRANSACTIONS, ContractSuite
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.command_options import TEST_DRIVER, DriverTestOptions
-from quorumquake.harness.config.given_options import fields_of, run_fields
+from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.config.options import ACCESS, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
 from quorumquake.harness.run.clusters import make_cluster
+from quorumquake.harness.run.servers import fields_of_run
 from quorumquake.harness.system.aio import run_in_real_time
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.console import as_json, say, show
@@ -45,7 +46,7 @@ def try_driver(typed: Mapping[str, Any]) -> ExitCode:
     given: dict[str, Any] = {"cluster": "docker", "client": "", "nemesis": (), **typed}
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("test-driver needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
-    spec = RunSpec(workload="raw" if options.raw else "test-driver", **run_fields(given, {}))
+    spec = RunSpec(workload="raw" if options.raw else "test-driver", **fields_of_run(given, {}))
 
     suite = ContractSuite(_driver_command(spec), _excluded(spec, options))
     result = suite.result

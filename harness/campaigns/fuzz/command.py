@@ -19,13 +19,14 @@ from quorumquake.harness.campaigns.tally import PROGRAMS, continued, followed, k
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.command_options import FIXED_IN_FUZZ, FUZZ, FuzzOptions
-from quorumquake.harness.config.given_options import fields_of, run_fields
+from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.steps import KINDS, SUBSCRIBE
 from quorumquake.harness.core.text import length
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run.servers import fields_of_run, with_topology_read
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.fuzz import fuzz_text, outcomes_of
 from quorumquake.reports.fuzz_result import FuzzResult
@@ -60,6 +61,7 @@ def run_fuzz(
         UsageError: the cluster is no real TiKV, or the file is no finding, or has a call that the cluster lacks.
         EnvironmentFailure: the cluster does not start.
     """
+    typed = with_topology_read(typed)
     with contextlib.ExitStack() as stack:
         tally = None
         if folder := typed.get("resume") and followed(typed["resume"]):
@@ -100,7 +102,7 @@ def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
     nemeses = tuple(typed.get("nemesis", ()))
-    spec = RunSpec(workload="fuzz", **run_fields(given, {}) | {"nemesis": nemeses, "client": CLIENT_GO})
+    spec = RunSpec(workload="fuzz", **fields_of_run(given, {}) | {"nemesis": nemeses, "client": CLIENT_GO})
     require_fitting(spec)
     if spec.change_feed and not spec.cluster_choice.owned:
         raise UsageError(

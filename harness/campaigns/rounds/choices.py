@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from quorumquake.cluster.tikv.release_notices import ignored_limits
 from quorumquake.cluster.tikv.releases import KEYSPACES_SINCE, MODES_SINCE, is_older
 from quorumquake.harness.campaigns.rounds.focus import Choices
+from quorumquake.harness.campaigns.rounds.ruled_out import WITH_REPLICAS, WITH_SETTINGS, WITH_STORE_SETTINGS
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.option_types import MIXED
@@ -104,7 +105,7 @@ def lightened(recipe: Recipe) -> Recipe:
 
 def draw_limits(stream: Stream, given: Mapping[str, Any], parent: Recipe | None = None) -> dict[str, Any]:
     """Draw ``--small-limits`` for a round; nothing if it gets none. They would override the user's own settings."""
-    if not given.keys().isdisjoint((SMALL_LIMITS, "kv-config", "pd-config")):
+    if not given.keys().isdisjoint((SMALL_LIMITS, *WITH_SETTINGS)):
         return {}
     drawn = sorted(stream.sample(LIMIT_NAMES, stream.choice(_LIMITS_AT_ONCE)))
     if parent and not stream.chance(1, _CHANGED_ONE_IN):
@@ -150,12 +151,12 @@ def beyond_driver(given: Mapping[str, Any]) -> list[Any]:
 def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]) -> Choices:
     """Return the options that the user has not given, with the values that workload, release and driver can have."""
     choices: dict[str, Sequence[Any]] = dict(OF_CLUSTERS)
-    if "kv" in given or "pd-config" in given:  # they decide how many replicas there are
+    if not given.keys().isdisjoint(WITH_REPLICAS):
         del choices["replicas"]
     traits = traits_of(workload_class(workload))
     if traits.has_transactions:
         choices |= OF_TRANSACTIONS
-    if workload == RAW and given.keys().isdisjoint((*CLIENT, "kv-config")) and not _lacks_keyspaces(given):
+    if workload == RAW and given.keys().isdisjoint((*CLIENT, *WITH_STORE_SETTINGS)) and not _lacks_keyspaces(given):
         choices[API_VERSION] = (1, 2)
     if given.get("commit") == "pipelined":  # it decides how transactions lock, and TiCDC does not support it
         choices.pop("locks", None)

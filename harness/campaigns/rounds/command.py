@@ -40,6 +40,7 @@ from quorumquake.harness.core.errors import (
     worst_code,
 )
 from quorumquake.harness.core.text import count
+from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.rounds import RoundsSummary, rounds_overview, rounds_text
@@ -62,6 +63,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
     options = ExploreOptions(**fields_of(EXPLORE, typed))
     if idle := [name for name in typed if name in RUN and RUN[name].needs == SIM]:
         raise UsageError(f"--{idle[0]} needs {SIM}")
+    typed = with_topology_read(typed)
     folder = followed(options.resume) if options.resume else None
     with contextlib.ExitStack() as stack:
         if folder:

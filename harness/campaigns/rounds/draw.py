@@ -21,7 +21,6 @@ from quorumquake.harness.campaigns.rounds.choices import (
     API_VERSION,
     BANK,
     LEADING,
-    OF_CLUSTERS,
     WORKLOADS,
     beyond_driver,
     draw_limits,
@@ -37,6 +36,7 @@ from quorumquake.harness.campaigns.rounds.choices import (
 from quorumquake.harness.campaigns.rounds.focus import FOCUSES
 from quorumquake.harness.campaigns.rounds.follow_ups import Exposure, next_follow_up
 from quorumquake.harness.campaigns.rounds.guide import Guide
+from quorumquake.harness.campaigns.rounds.ruled_out import WITH_SHAPE
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, RoundsTally
 from quorumquake.harness.config.command_options import OF_RULES
 from quorumquake.harness.config.options import SERVERS
@@ -50,7 +50,6 @@ _FIT_PROGRAMS: Final = {*SERVERS, *OF_RULES, "client-anomalies", "known", "only-
 
 _OUTAGE_EVERY: Final = 3  # rounds
 _FOCUS_EVERY: Final = 3  # rounds
-_SHAPE_CLUSTERS: Final = {*OF_CLUSTERS, "pd", "kv", "kv-config", "pd-config"}  # a focus needs its own tick and replicas
 
 _BANK_SHARE: Final = 0.25  # of the testing time, at least
 _CANDIDATES: Final = 12  # for each guided round
@@ -230,7 +229,7 @@ def _draw_guided(
 
 def _possible_focuses(given: Mapping[str, Any], nemeses: Sequence[str]) -> list[str]:
     """Return the kinds of faults on which a round can focus, with the user's options and the available nemeses."""
-    if not _SHAPE_CLUSTERS.isdisjoint(given) or "safe-ts" in too_new_modes(given):
+    if not given.keys().isdisjoint(WITH_SHAPE) or "safe-ts" in too_new_modes(given):
         return []
     return [kind for kind, each in FOCUSES.items() if {*each.nemeses, *each.needs} <= set(nemeses)]
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from quorumquake.checkers.shipped.feed_panics import FEED_PANICS
 from quorumquake.harness.campaigns.rounds.choices import API_VERSION, SMALL_LIMITS, WEAK_READS, beyond_driver
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, RoundsTally
+from quorumquake.harness.config.given_options import api_version_in_files
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.shipped import Trials, shipped_findings
@@ -105,7 +106,7 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
 
     ``version`` is the one that TiKV reports; by default its tag counts.
     """
-    given = tally.given
+    given = tally.given | ({API_VERSION: 2} if api_version_in_files(tally.given) == 2 else {})
     versions = [version or given.get("version", SERVERS["version"].default), *filter(None, [given.get("upgrade-to")])]
     tally.left_out = []
     warnings = []

@@ -8,7 +8,9 @@ from typing import Any, Final, cast
 
 import msgspec
 
+from quorumquake.cluster.tikv.layout import plain_settings
 from quorumquake.cluster.tikv.releases import lacks
+from quorumquake.cluster.tikv.settings import Table, value_at
 from quorumquake.cluster.tikv.varied_settings import ENDS_SOON, HANG_TIMEOUT, NEVER_ENDS
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.rng import Stream, Streams
@@ -49,6 +51,11 @@ class Turn(msgspec.Struct, frozen=True):
         """Return whether a TiKV of this version can do what the turn is named for. An older one never ends itself."""
         return self.settings.get(HANG_TIMEOUT) != ENDS_SOON or not lacks(version, HANG_TIMEOUT)
 
+    def why_not_with(self, settings: Table) -> str:
+        """Return why stores with the user's settings would not do what the turn is named for; empty if they would."""
+        has_other = self.settings.get(HANG_TIMEOUT) == ENDS_SOON != value_at(settings, HANG_TIMEOUT, ENDS_SOON)
+        return f'it needs {HANG_TIMEOUT} = "{ENDS_SOON}"' if has_other else ""
+
 
 # By the focus of their rounds. Neighbours differ, so that a short search has several kinds.
 TURNS: Final = {
@@ -71,8 +78,8 @@ TURNS: Final = {
 }
 
 
-def possible_turns(sample: Plan, version: str = "") -> tuple[str, ...]:
-    """Return the names of the turns that work on this machine, with the nodes of a sample round.
+def reasons_against_turns(sample: Plan, version: str = "") -> dict[str, str]:
+    """Return the turns that this machine and version can have, each with the reason if the cluster rules it out.
 
     ``version`` is the one that TiKV reports; by default its tag counts.
     """
@@ -80,11 +87,14 @@ def possible_turns(sample: Plan, version: str = "") -> tuple[str, ...]:
     spec = dataclasses.replace(sample.spec, nemesis=(OUTAGE,))
     offer = offer_of(spec, prepared_for=("disk-stall",))
     if len(spec.releases) > 1 or why_unavailable(OUTAGE, *offer):
-        return ()
+        return {}
     selection = select([OUTAGE], *offer)
     topology = topology_of(spec, sample.cluster, sample.workload, selection)
     available = {name: turn for name, turn in TURNS.items() if turn.kind in selection.kinds and turn.fits(version)}
-    return tuple(name for name, turn in available.items() if not turn.fault.why_not_on(turn.role, topology))
+    own = plain_settings(spec.docker, TIKV) if spec.docker else {}
+    return {
+        name: turn.fault.why_not_on(turn.role, topology) or turn.why_not_with(own) for name, turn in available.items()
+    }
 
 
 def draw_companions(stream: Stream, nemeses: Sequence[str]) -> tuple[str, ...]:

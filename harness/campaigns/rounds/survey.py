@@ -16,12 +16,14 @@ from quorumquake.cluster.tikv.versions import ProgramVersion
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
-from quorumquake.harness.campaigns.rounds.outages import possible_turns
+from quorumquake.harness.campaigns.rounds.outages import reasons_against_turns
+from quorumquake.harness.campaigns.rounds.ruled_out import describe_ruled_out
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.fault_table import OUTAGE
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.plan import plan_run
+from quorumquake.nemesis.network_faults import ZoneLoss
 from quorumquake.nemesis.registry import NemesisOption, expand, select, why_unavailable
 
 
@@ -59,7 +61,8 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
     if isinstance(plan.cluster, DockerCluster):
         plan.cluster.setup.version = version
     notes = list(notes_of([plan.cluster]))
-    wanted = sample.given.get("nemesis", (*usual_nemeses(), OUTAGE))
+    of_labels = (ZoneLoss.kind,) if spec.docker.topology else ()
+    wanted = sample.given.get("nemesis", (*usual_nemeses(), *of_labels, OUTAGE))
     offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
     if "nemesis" in sample.given:
         select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
@@ -68,7 +71,9 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
         reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes) for name in wanted}
         nemeses = tuple(name for name in wanted if not reasons[name])
         notes += [f"no round has {name}: {reason}" for name, reason in reasons.items() if reason]
-    outages = possible_turns(plan, version) if OUTAGE in nemeses else ()
+    turns = reasons_against_turns(plan, version) if OUTAGE in nemeses else {}
+    outages = tuple(name for name, reason in turns.items() if not reason)
+    notes += describe_ruled_out(sample.given, {name: reason for name, reason in turns.items() if reason})
     if not outages and OUTAGE in sample.given.get("nemesis", ()):
         raise UsageError(f"{OUTAGE} needs three replicas or three members of PD, and no upgrade")
     return EngineSurvey(engine_id, nemeses, tuple(notes), outages, version)

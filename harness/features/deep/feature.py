@@ -12,7 +12,7 @@ from quorumquake.cluster.api import COLLECT_GARBAGE, Store
 from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.harness.config.fault_choice import FaultChoice
-from quorumquake.harness.config.given_options import cluster_in
+from quorumquake.harness.config.given_options import cluster_in, read_settings
 from quorumquake.harness.config.option_types import AUTO, MIXED
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -85,8 +85,8 @@ class Deep(Feature):
         cluster = cluster_in(given)
         if cluster.kind == "docker" and "concurrency" not in given and workload not in _LIMIT_LATENCY:
             options["rate"] = AUTO
-        if cluster.new_servers:
-            options["kv"] = given.get("replicas", USUAL_REPLICAS) + 1  # a spare store, so that replicas can move
+        if cluster.new_servers and not given.get("topology"):  # a topology decides on its spare store itself
+            options["kv"] = _replicas_in(given) + 1  # a spare store, so that replicas can move
         return options
 
     @staticmethod
@@ -177,6 +177,13 @@ class Deep(Feature):
         if self._keeps_settings:
             results.warnings.append("--deep left the settings and the stores of this running cluster as they were")
         return results
+
+
+def _replicas_in(given: Mapping[str, Any]) -> int:
+    """Return the number of replicas that the options ask for, also by PD's file."""
+    replication = read_settings(given["pd-config"]).get("replication") if given.get("pd-config") else None
+    in_file = replication.get("max-replicas") if isinstance(replication, dict) else None
+    return given.get("replicas") or max(USUAL_REPLICAS, in_file if isinstance(in_file, int) else 0)
 
 
 def _more_operations(options: RunOptions) -> dict[str, Any]:

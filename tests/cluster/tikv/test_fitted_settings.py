@@ -166,11 +166,22 @@ def test_encryption_stays_on_with_a_test_key_and_no_secret_is_printed(set_up, ro
     assert "secret" not in f"{setup.notes()} {setup.describe()} {setup.public_settings(role)}"
 
 
-def test_a_file_for_pd_that_we_cannot_read_is_left_to_pd_with_a_warning(tmp_path):
-    (file := tmp_path / "pd.toml").write_text("this is no TOML\n")
-    setup = StoreSetup(docker_options({"pd-config": str(file)}), RunNeeds())
-    assert setup.config("pd") == file.read_bytes()
-    assert re.match(f"warning: .*{re.escape(str(file))}", setup.notes()[0])
+@pytest.mark.parametrize(
+    ("role", "text"),
+    [
+        ("pd", "[metering]\ntype = 's3'\nbucket = 'production'\n[metering.aws]\nsecret-access-key = 'production'"),
+        ("pd", "[keyspace.meta-service-groups]\none = 'production'"),
+        ("pd", "[Later]\nURL = 'https://user:production@example.com/x'"),
+        ("tikv", "[later]\nendpoints = ['production.example.com:2379', '[::1]:80']"),
+        ("tikv", "[later]\nendpoints = 'production:1, production:2'"),
+    ],
+)
+def test_a_key_that_names_an_outside_service_is_unset_and_not_quoted(tmp_path, role, text):
+    (file := tmp_path / "settings.toml").write_text(f"kept = '30s'\n{text}")
+    setup = StoreSetup(docker_options({"pd-config" if role == "pd" else "kv-config": str(file)}), RunNeeds())
+    assert "production" not in f"{setup.config(role)} {setup.notes()} {setup.describe()}"
+    assert b"kept" in setup.config(role)
+    assert "outside service" in " ".join(setup.notes())
 
 
 def test_a_dry_run_prints_the_changes(tmp_path):

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.cluster.tikv.pd_api import parse_pd_url
+from quorumquake.cluster.tikv.pd_url import parse_pd_url
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
 ports = st.integers(1, 65_535)

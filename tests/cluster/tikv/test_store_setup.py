@@ -7,8 +7,9 @@ import pytest
 from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.leases import why_no_drift
+from quorumquake.cluster.tikv.refused_settings import refusal_in
 from quorumquake.cluster.tikv.settings import each_setting
-from quorumquake.cluster.tikv.store_setup import StoreSetup, refusal_in
+from quorumquake.cluster.tikv.store_setup import StoreSetup
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.clusters import needs_of, without_engine
 from quorumquake.harness.run.fault_planning import topology_of
@@ -130,9 +131,9 @@ def test_one_replica_gets_a_warning_before_the_start(spec_with, tmp_path, nemesi
 
 @pytest.mark.parametrize(
     ("in_file", "options", "replicas"),
-    [("5", {}, 5), ("5", {"replicas": 4}, 4), ('"many"', {}, 3), ("5", {"nemesis": "kill"}, 3)],
+    [("5", {}, 5), ("5", {"replicas": 4}, 4), ('"many"', {}, 3), ("5", {"nemesis": "kill"}, 5)],
 )
-def test_raft_faults_are_drawn_for_the_replicas_in_the_file_of_pd(spec_with, tmp_path, in_file, options, replicas):
+def test_faults_are_drawn_for_the_replicas_in_the_file_of_pd(spec_with, tmp_path, in_file, options, replicas):
     (file := tmp_path / "pd.toml").write_text(f"[replication]\nmax-replicas = {in_file}\n")
     plan = plan_run(spec_with(pd_config=file, kv=5, **{"nemesis": "raft"} | options))
     assert topology_of(plan.spec, plan.cluster, plan.workload, plan.selection).replicas == replicas

@@ -6,7 +6,7 @@ from quorumquake.harness.campaigns.real_shrink.search import Variant
 from quorumquake.harness.campaigns.real_shrink.variants import VariantScenarios, options_in_docker
 from quorumquake.harness.campaigns.rounds.draw import draw_next, draw_recipe, usual_nemeses
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, fitted_length, plan_round
-from quorumquake.harness.campaigns.rounds.outages import TURNS, possible_turns
+from quorumquake.harness.campaigns.rounds.outages import TURNS, reasons_against_turns
 from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.campaigns.simulated.draw import RunSearch
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
@@ -24,7 +24,8 @@ def _no_engine(monkeypatch):
 
 
 def turns(**given):
-    return possible_turns(plan_round(RoundOrder(0, Recipe("bank", 1), 90, GIVEN | given), "runs"))
+    reasons = reasons_against_turns(plan_round(RoundOrder(0, Recipe("bank", 1), 90, GIVEN | given), "runs"))
+    return tuple(name for name, reason in reasons.items() if not reason)
 
 
 def test_outages_come_between_the_other_rounds():

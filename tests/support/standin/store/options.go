@@ -18,6 +18,7 @@ type options struct {
 	advertise string
 	pd        string
 	dataDir   string
+	labels    map[string]string
 	logFile   string
 	logLevel  string
 	tick      time.Duration
@@ -34,6 +35,9 @@ type fileOptions struct {
 	Raftstore struct {
 		Lease string `toml:"raft-store-max-leader-lease"`
 		Tick  string `toml:"raft-base-tick-interval"`
+	}
+	Server struct {
+		Labels map[string]string
 	}
 	Storage struct {
 		APIVersion int `toml:"api-version"`
@@ -79,6 +83,7 @@ func readOptions() (options, error) {
 			return opts, fmt.Errorf("--config %s: %w", *file, err)
 		}
 	}
+	opts.labels = found.Server.Labels
 	opts.failedStarts = found.Standin.FailedStarts
 	opts.unsynced = found.Standin.SyncWrites != nil && !*found.Standin.SyncWrites
 	spoiled = commitAnswers{found.Standin.StaleCommits, found.Standin.LostAnswers}
@@ -105,6 +110,9 @@ func raftSettings(opts options, snapDir string) (*raftstore.Config, error) {
 	settings.Addr = opts.advertise
 	settings.SnapPath = snapDir
 	settings.Labels = []raftstore.StoreLabel{{LabelKey: "standin", LabelValue: "not-tikv"}} // for whoever asks PD
+	for name, value := range opts.labels {
+		settings.Labels = append(settings.Labels, raftstore.StoreLabel{LabelKey: name, LabelValue: value})
+	}
 	settings.RaftBaseTickInterval = opts.tick
 	settings.RaftStoreMaxLeaderLease = opts.lease
 	// Apply one entry of the log at a time. The library writes what it applies together as one transaction of its

@@ -1,0 +1,47 @@
+"""A cluster whose stores have labels: its zones, and the wait until PD has spread the replicas by them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any, Final
+
+from quorumquake.cluster.api import Node, OnStep
+from quorumquake.cluster.tikv.pd_api import PdApi, PdRegion, StoreInfo, until
+from quorumquake.harness.config.deployment import Labels
+
+_SPREAD_S: Final = 60.0
+
+
+def in_zones_of(labels: Labels | None, nodes: Sequence[Node]) -> tuple[Node, ...]:
+    """Return the nodes with the zones that their labels give them."""
+    zones = labels.zones if labels else {}
+    return tuple(Node(node.name, node.role, zones.get(node.name, "")) for node in nodes)
+
+
+async def wait_for_spread(api: PdApi, labels: Labels | None, on_step: OnStep) -> dict[str, Any]:
+    """Wait until no move would put the replicas of a region farther apart; return facts for the report.
+
+    PD places the first replicas before all stores are up, and moves them later. The user's settings may forbid that,
+    so the run begins in any case. ``replicas_in_zones`` counts the regions by what PD shows, such as ``2, 2, 1``.
+    """
+    if not labels or not api.location_keys:
+        return {}
+    on_step("waiting for PD to spread the replicas by their labels")
+
+    async def ask() -> tuple[list[StoreInfo], list[PdRegion]]:
+        return await api.stores(), await api.regions()
+
+    found = await until(ask, lambda now: all(_is_spread(region, now[0]) for region in now[1]), _SPREAD_S)
+    if found is None or not labels.zone_key:
+        return {}
+    stores, regions = found
+    level = labels.keys.index(labels.zone_key)
+    shares = (Counter(store.location[level] for store in region.on(stores)).most_common() for region in regions)
+    return {"replicas_in_zones": dict(Counter(", ".join(str(times) for _, times in each) for each in shares))}
+
+
+def _is_spread(region: PdRegion, stores: Sequence[StoreInfo]) -> bool:
+    replicas = region.on(stores)
+    gains = (store.gain(source, replicas) for source in replicas for store in stores if store not in replicas)
+    return len(region.voters) == len(region.stores) and max(gains, default=0) <= 0

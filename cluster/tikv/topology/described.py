@@ -1,0 +1,33 @@
+"""What the readers of TiUP's and TiDB Operator's files have found."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from quorumquake.harness.config.deployment import Server
+
+
+class Described(NamedTuple):
+    """A deployment as its file describes it, still with its paths and secrets.
+
+    Attributes:
+        sort: the sort of the file, for users.
+        tikv, pd, stores, members, open_labels: as in ``Deployment``.
+        version, pd_version: the tags of TiKV and PD; empty if the file names none.
+        left_out: the names of the other components.
+        has_tls: whether the servers use TLS.
+        notes: further sentences for the user.
+    """
+
+    sort: str
+    tikv: dict[str, Any]
+    pd: dict[str, Any]
+    stores: list[Server]
+    members: list[Server]
+    version: str
+    pd_version: str
+    left_out: Sequence[str]
+    has_tls: bool
+    open_labels: list[str] | None = None
+    notes: Sequence[str] = ()

@@ -1,0 +1,103 @@
+"""Reads the file of ``--topology``. Its hosts, paths and secrets go no further, so no run can use or store them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
+from quorumquake.cluster.tikv.settings import each_setting, laid_over, value_at
+from quorumquake.cluster.tikv.topology.described import Described
+from quorumquake.cluster.tikv.topology.manifest import read_manifest
+from quorumquake.cluster.tikv.topology.tiup import is_tiup, read_tiup
+from quorumquake.cluster.tikv.topology.yaml_file import parse_yaml
+from quorumquake.harness.config.deployment import Deployment, Server
+from quorumquake.harness.config.toml_file import read_text
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.input_limits import YAML_SIZE
+from quorumquake.harness.core.text import count, listed
+
+_OF_WHOLE_CLUSTER: Final = (
+    "replication.",
+    "storage.api-version",
+    "storage.enable-ttl",
+)  # servers cannot differ in them
+
+
+def read_topology(file: str) -> Deployment:
+    """Read a TiUP topology or a TidbCluster manifest.
+
+    Raises:
+        UsageError: it is neither, or something in it is wrong.
+    """
+    text = read_text(Path(file), limit=YAML_SIZE)
+    try:
+        return _deployment(file, _described(text))
+    except UsageError as error:
+        raise UsageError(f"{file}: {error}") from None
+
+
+def _described(text: str) -> Described:
+    documents = [each for each in parse_yaml(text, as_tiup=False) if isinstance(each, dict)]
+    if any("kind" in each for each in documents):
+        return read_manifest(documents)
+    if not any(map(is_tiup, documents)):
+        raise UsageError(
+            "it is neither a TiUP topology, which has tikv_servers, nor a manifest of the kind TidbCluster"
+        )
+    topology, *others = parse_yaml(text, as_tiup=True)
+    if others:
+        raise UsageError("it has several documents, and TiUP reads only the first: remove the lines `---` between them")
+    return read_tiup(topology)
+
+
+def _deployment(file: str, found: Described) -> Deployment:
+    servers = f"{count(len(found.members), 'member')} of PD and {count(len(found.stores), 'store')}"
+    notes = [f"{file} is a {found.sort} with {servers}"]
+    if left_out := [*dict.fromkeys(found.left_out), *(["TLS"] if found.has_tls else [])]:
+        notes.append(f"left out of {file}: {listed(left_out)}")
+    notes += [f"{file}: {note}" for note in found.notes]
+    if found.pd_version not in ("", found.version):
+        notes.append(f"{file}: PD gets the version of TiKV instead of {found.pd_version}, because a run has one tag")
+    if value_at(found.pd, "replication-mode.replication-mode") not in (None, "majority"):
+        del found.pd["replication-mode"]
+        notes.append(
+            f"warning: the run does not test the replication-mode of {file}, which needs placement rules that no such "
+            "file has"
+        )
+    tikv, stores, of_tikv = _fitted("tikv", found.tikv, found.stores)
+    pd, members, of_pd = _fitted("pd", found.pd, found.members)
+    for name, fitted in (("TiKV", of_tikv), ("PD", of_pd)):
+        reasons = fitted.by_reason().items()
+        notes += [f"changed for {name} in {file}, because {why}: {', '.join(each)}" for why, each in reasons]
+    return Deployment(file, stores, members, found.version, tikv, pd, found.open_labels, notes)
+
+
+def _fitted(role: str, common: dict[str, Any], servers: list[Server]) -> tuple[dict[str, Any], list[Server], Fitted]:
+    """Fit the settings of a role to Docker. Return those of all servers, the servers with the rest, and the changes."""
+    of_role = fit_settings(role, common)
+    whole = [fit_settings(role, laid_over(common, each.settings)) if each.settings else of_role for each in servers]
+    shared = whole[0].settings
+    for each in whole:
+        shared = _selected(shared, each.settings, equal=True)
+    shared = laid_over(of_role.settings, shared)
+    own = [_selected(each.settings, shared, equal=False) for each in whole]
+    for key in (key for table in own for key, _ in each_setting(table) if key.startswith(_OF_WHOLE_CLUSTER)):
+        raise UsageError(f"its servers differ in {key}, which holds for the whole cluster: set it in server_configs")
+    changes = {change.key: change for each in whole for change in each.changes}  # one example of each key is enough
+    fitted = [replace(server, settings=settings) for server, settings in zip(servers, own, strict=True)]
+    return shared, fitted, Fitted(shared, list(changes.values()))
+
+
+def _selected(table: dict[str, Any], other: Any, *, equal: bool) -> dict[str, Any]:
+    """Return the settings in ``table`` that ``other`` has with the same value, or else those that it has not."""
+    found: dict[str, Any] = {}
+    for name, value in table.items():
+        counterpart = other.get(name) if isinstance(other, dict) else None
+        if isinstance(value, dict):
+            found |= {name: inner} if (inner := _selected(value, counterpart, equal=equal)) else {}
+        elif (value == counterpart) == equal:
+            found[name] = value
+    return found

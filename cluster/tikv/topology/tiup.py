@@ -1,0 +1,113 @@
+"""Reads a topology of ``tiup cluster``, or the ``meta.yaml`` in which TiUP keeps a deployed one.
+
+The keys are those of TiUP's ``pkg/cluster/spec``. Like TiUP, this refuses a key that it does not know, because a wrong
+indentation would lose settings without a word.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorumquake.cluster.tikv.settings import each_setting, laid_over
+from quorumquake.cluster.tikv.topology.described import Described
+from quorumquake.cluster.tikv.topology.yaml_file import as_settings, of_type, part
+from quorumquake.harness.config.deployment import Server
+from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.text import count
+
+_COMPONENTS: Final = {
+    "tidb_servers": "TiDB",
+    "tiflash_servers": "TiFlash",
+    "tiproxy_servers": "TiProxy",
+    "cdc_servers": "TiCDC",
+    "kvcdc_servers": "TiKV-CDC",
+    **dict.fromkeys(("pump_servers", "drainer_servers"), "TiDB Binlog"),
+    **dict.fromkeys(("tispark_masters", "tispark_workers"), "TiSpark"),
+    **dict.fromkeys(
+        ("tso_servers", "scheduling_servers", "resource_manager_servers", "router_servers"), "PD's microservices"
+    ),
+    "tidb_dashboard_servers": "TiDB Dashboard",
+    **dict.fromkeys(("monitoring_servers", "grafana_servers", "alertmanager_servers"), "monitoring"),
+}
+SECTIONS: Final = (
+    *("global", "monitored", "component_versions", "component_sources", "server_configs", "tikv_servers", "pd_servers"),
+    *_COMPONENTS,
+)
+_CONFIGURED: Final = (
+    *("tikv", "pd", "tidb", "tso", "scheduling", "resource_manager", "router", "tidb_dashboard", "tiflash", "tiproxy"),
+    *("tiflash-learner", "pump", "drainer", "cdc", "kvcdc", "grafana", "ng_monitoring"),
+)
+_OF_INSTANCES: Final = (
+    *("host", "manage_host", "listen_host", "ssh_port", "imported", "patched", "ignore_exporter", "source", "config"),
+    *("deploy_dir", "data_dir", "log_dir", "numa_node", "resource_control", "arch", "os"),
+)
+_INSTANCE_KEYS: Final = {
+    "tikv": (*_OF_INSTANCES, "port", "status_port", "advertise_addr", "advertise_status_addr", "offline", "numa_cores"),
+    "pd": (*_OF_INSTANCES, "name", "client_port", "peer_port", "advertise_client_addr", "advertise_peer_addr"),
+}
+_META: Final = ("tidb_version", "topology")
+
+
+def is_tiup(document: dict[Any, Any]) -> bool:
+    """Return whether a document is meant for TiUP."""
+    return "kind" not in document and (not document.keys().isdisjoint(SECTIONS) or document.keys() >= set(_META))
+
+
+def read_tiup(document: dict[Any, Any]) -> Described:
+    """Return what a topology says of PD and TiKV. Raises UsageError."""
+    version = ""
+    if "topology" in document:
+        version, document = part(document, "tidb_version", str), part(document, "topology", dict)
+    require_names("section", map(str, document), SECTIONS)
+    configs = part(document, "server_configs", dict)
+    require_names("component", map(str, configs), _CONFIGURED, "server_configs: ")
+    tikv, pd = (
+        as_settings(part(configs, role, dict, "server_configs"), f"server_configs.{role}") for role in _INSTANCE_KEYS
+    )
+    common_labels = _take_labels(tikv.get("server"), "server_configs.tikv")
+
+    stores: list[Server] = []
+    labels_of_hosts: dict[str, dict[str, str]] = {}
+    instances = _instances(document, "tikv")
+    for where, host, settings in instances:
+        labels = laid_over(common_labels, _take_labels(settings.get("server"), where))
+        labels_of_hosts.setdefault(host, labels)
+        stores.append(Server(labels, settings))
+    members = [
+        Server(labels_of_hosts.get(host, {}) | _take_labels(settings, where), settings)
+        for where, host, settings in _instances(document, "pd")
+    ]
+    offline = len(document["tikv_servers"]) - len(instances)
+    versions = part(document, "component_versions", dict)
+    tags = [_tag(part(versions, role, str, "component_versions") or version) for role in _INSTANCE_KEYS]
+    left_out = [name for section, name in _COMPONENTS.items() if document.get(section)]
+    left_out += [count(offline, "offline store")] if offline else []
+    has_tls = part(document, "global", dict).get("enable_tls") in (True, "yes", "on")
+    return Described("TiUP topology", tikv, pd, stores, members, tags[0], tags[1], left_out, has_tls)
+
+
+def _instances(document: dict[Any, Any], role: str) -> list[tuple[str, str, dict[str, Any]]]:
+    """Return the name in messages, the host and the own settings of each server of a role that is not offline."""
+    found = []
+    for number, entry in enumerate(part(document, f"{role}_servers", list), start=1):
+        where = f"entry {number} of {role}_servers"
+        instance = of_type(entry, dict, where)
+        require_names("key", map(str, instance), _INSTANCE_KEYS[role], f"{where}: ")
+        if not instance.get("host"):
+            raise UsageError(f"{where} has no host")
+        if instance.get("offline") is not True:
+            config = of_type(instance.get("config"), dict, f"config in {where}")
+            found.append((where, str(instance["host"]), as_settings(config, where)))
+    if not found:
+        raise UsageError(f"it has no {role}_servers; `tiup cluster show-config NAME` prints a whole topology")
+    return found
+
+
+def _take_labels(table: Any, where: str) -> dict[str, str]:
+    """Remove ``labels`` from a table of settings, and return them."""
+    labels = of_type(table.pop("labels", None), dict, f"labels in {where}") if isinstance(table, dict) else {}
+    return {name: of_type(value, str, f"the label {name} in {where}") for name, value in each_setting(labels)}
+
+
+def _tag(version: str) -> str:
+    return f"v{version}" if version[:1].isdigit() else version

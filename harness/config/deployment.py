@@ -1,0 +1,80 @@
+"""What a run stores of the user's deployment, and of the labels of its stores. ``cluster.tikv.topology`` makes both."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated, Any, Final
+
+import msgspec
+
+from quorumquake.harness.config.option_types import FILE, OptionType
+
+
+class Server(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A store or a member of PD: where it is, and the settings that it has besides those of its role."""
+
+    labels: dict[str, str] = {}
+    settings: dict[str, Any] = {}
+
+
+class Deployment(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The content of a file for ``--topology``, without its hosts, paths and secrets.
+
+    Attributes:
+        file: the path that the user gave. Nothing reads it again.
+        members: the members of PD.
+        version: the tag of TiKV's image; empty if the file names none.
+        tikv: the settings of all stores.
+        pd: the settings of all members.
+        open_labels: the names of labels that the stores get besides PD's location labels. None if the file gives the
+            stores their labels itself, as a TiUP topology does.
+        notes: a sentence for each way in which this differs from the file.
+    """
+
+    file: str
+    stores: Annotated[list[Server], msgspec.Meta(min_length=1)]
+    members: Annotated[list[Server], msgspec.Meta(min_length=1)]
+    version: str = ""
+    tikv: dict[str, Any] = {}
+    pd: dict[str, Any] = {}
+    open_labels: list[str] | None = None
+    notes: list[str] = []
+
+    def __str__(self) -> str:
+        """The value of ``--topology`` on a command line."""
+        return self.file
+
+    def servers(self) -> dict[str, Server]:
+        """Return the members and the stores by the names of their nodes."""
+        roles = (("pd", self.members), ("kv", self.stores))
+        return {f"{role}{number}": each for role, servers in roles for number, each in enumerate(servers, start=1)}
+
+
+class Labels(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The labels that the stores of a new cluster get, and what PD makes of them.
+
+    Attributes:
+        stores: the labels of each store, by its name.
+        keys: PD's ``location-labels``, from the largest place to the smallest.
+        level: PD's ``isolation-level``.
+        zone_key: the label whose values ``zone-loss`` takes for zones; empty if there is none.
+        zones: the zone of each node that has one.
+        are_invented: whether the harness chose the values.
+    """
+
+    stores: dict[str, dict[str, str]]
+    keys: list[str] = []
+    level: str = ""
+    zone_key: str = ""
+    zones: dict[str, str] = {}
+    are_invented: bool = False
+
+
+def _topology(value: Any) -> Deployment | str:
+    """Accept a path, or the table in which a scenario or a tally has stored the content of that file."""
+    if isinstance(value, Mapping):
+        return msgspec.convert(value, Deployment)
+    return value if isinstance(value, Deployment) else FILE.convert(value)
+
+
+TOPOLOGY: Final = OptionType("FILE", "the path of an existing file, or a table that quorumquake has written", _topology)

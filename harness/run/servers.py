@@ -1,0 +1,121 @@
+"""Completes the options of new servers from the user's files: a topology, and the settings of PD and TiKV."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from typing import Any
+
+from quorumquake.cluster.api.raft import USUAL_REPLICAS
+from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
+from quorumquake.cluster.tikv.layout import plain_settings, replicas_of
+from quorumquake.cluster.tikv.machine_share import Machine
+from quorumquake.cluster.tikv.settings import value_at
+from quorumquake.cluster.tikv.store_labels import (
+    location_keys,
+    own_labels,
+    require_placement,
+    usual_labels,
+    zones_of,
+)
+from quorumquake.cluster.tikv.store_setup import RunNeeds
+from quorumquake.cluster.tikv.topology.resize import MAX_REPLICAS, resize
+from quorumquake.harness.config.deployment import Deployment, Labels
+from quorumquake.harness.config.given_options import cluster_in, docker_options, read_settings, run_fields
+from quorumquake.harness.config.image_names import TAG
+from quorumquake.harness.config.options import MOST_REPLICAS, DockerOptions
+from quorumquake.harness.core.errors import UsageError
+
+
+def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of ``RunOptions``, like ``run_fields``, with what the files say of new servers.
+
+    Raises:
+        UsageError: a file is wrong, or the options do not fit together.
+    """
+    if not cluster_in({**file, **typed}).new_servers:
+        return run_fields(typed, file)
+    fields = run_fields({**typed, **options_of_topology(typed, file)}, file)
+    return fields | {"docker": _completed(fields["docker"], fields["zones"])}
+
+
+def servers_of(typed: Mapping[str, Any], file: Mapping[str, Any]) -> DockerOptions:
+    """Return the options of a cluster that is made for no particular run. Raises like ``fields_of_run``."""
+    return _completed(docker_options({**file, **typed, **options_of_topology(typed, {**file, "zones": ""})}), "")
+
+
+def with_topology_read(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options with the content of ``--topology`` instead of its path, and with its version if they lack one.
+
+    A search stores these options, so that later rounds and other machines need no file. Raises UsageError.
+    """
+    topology = given.get("topology")
+    if not topology or isinstance(topology, Deployment):
+        return dict(given)
+    from quorumquake.cluster.tikv.topology.reader import read_topology  # noqa: PLC0415 (slow, and only needed here)
+
+    deployment = read_topology(topology)
+    version = {"version": deployment.version} if TAG.fullmatch(deployment.version) else {}
+    return {**version, **given, "topology": deployment}
+
+
+def options_of_topology(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options that follow from ``--topology``; none without it. Raises UsageError.
+
+    An option wins over the topology, but the version of a typed topology wins over that in a TOML file.
+    """
+    chosen = with_topology_read({**file, **with_topology_read(typed)})
+    if not chosen.get("topology"):
+        return {"topology": None} if "topology" in chosen else {}
+    pd_config = read_settings(chosen["pd-config"]) if chosen.get("pd-config") else {}
+    deployment, options = resize(chosen["topology"], chosen, pd_config, Machine.this())
+    return {**options, "topology": deployment}
+
+
+def _completed(options: DockerOptions, zones: str) -> DockerOptions:
+    options = _with_labels(options, zones)
+    if options.files_of("tikv") and (refused := ClusterSetup(options, RunNeeds()).why_refused()):
+        raise UsageError(f"{options.files_of('tikv')}: TiKV refuses {refused}")
+    return options
+
+
+def _with_labels(options: DockerOptions, zones: str) -> DockerOptions:
+    """Return the options with the labels of the stores. Raise a UsageError if PD could not place its replicas."""
+    if not options.files_of("pd"):
+        return options
+    if options.pd_config:
+        read_settings(options.pd_config)  # for its messages
+    pd = plain_settings(options, "pd")
+    replicas = replicas_of(options)
+    try:
+        if value_at(pd, MAX_REPLICAS) == replicas > options.kv:
+            raise UsageError(f"max-replicas = {replicas} needs as many stores: add --kv {replicas}")  # noqa: TRY301
+        labels = _labels(options, *location_keys(pd), zones.split(",") if zones else [])
+        if labels:
+            require_placement(labels, pd, min(replicas, options.kv))
+    except UsageError as error:
+        raise UsageError(f"{options.files_of('pd')}: {error}") from None
+    of_file = replicas if replicas != USUAL_REPLICAS and 0 < replicas <= MOST_REPLICAS else None  # faults go by it
+    return dataclasses.replace(options, labels=labels, replicas=options.replicas or of_file)
+
+
+def _labels(options: DockerOptions, keys: list[str], level: str, zones: list[str]) -> Labels | None:
+    topology = options.topology
+    are_invented = topology is None or topology.open_labels is not None or bool(zones)
+    if topology is None or zones:
+        values = own_labels(keys, options.kv, zones) if keys else []
+    elif topology.open_labels is None:
+        values = [each.labels for each in topology.stores]
+    else:
+        others = usual_labels([key for key in topology.open_labels if key not in keys], "", options.kv, 0)
+        values = list(map(dict.__or__, usual_labels(keys, level, options.kv, replicas_of(options)), others))
+    if not keys and not any(values):
+        return None
+    common = value_at(plain_settings(options, "tikv"), "server.labels")
+    common = {name: str(value) for name, value in common.items()} if isinstance(common, dict) else {}
+    stores = {f"kv{number}": common | own for number, own in enumerate(values, start=1)}
+    labels = Labels(stores, keys, level, are_invented=are_invented)
+    if topology is None or zones:
+        return labels
+    members = {name: each for name, each in topology.servers().items() if name not in stores}
+    return Labels(stores, keys, level, *zones_of(stores, members, keys), are_invented)

@@ -1,0 +1,81 @@
+"""A search with a topology draws its lost zones, keeps its cluster, and names the rounds that it cannot have."""
+
+import shutil
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from quorumquake.harness.campaigns.rounds import survey
+from quorumquake.harness.campaigns.rounds.draw import draw_next
+from quorumquake.harness.campaigns.rounds.left_out import leave_out_triggers
+from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
+from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, RoundsTally
+from quorumquake.harness.campaigns.tally import continued, write_tally
+from quorumquake.harness.config.command_options import FIXED_IN_ROUNDS
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.servers import with_topology_read
+
+EXAMPLES = Path(__file__).parents[3] / "examples"
+
+
+@pytest.fixture
+def given(tmp_path, monkeypatch):
+    """Returns the options of a search with a changed example, whose file is then gone."""
+    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
+    engine = SimpleNamespace(close=list, call_blocking=lambda _: {}, api=SimpleNamespace(info=None))
+    monkeypatch.setattr(survey, "Engine", lambda: engine)
+
+    async def version(_engine, servers):
+        return servers.version
+
+    monkeypatch.setattr(survey, "_ask_version", version)
+
+    def read(name, old="", new="", **options):
+        file = Path(shutil.copy(EXAMPLES / name, tmp_path))
+        file.write_text(file.read_text().replace(old, new))
+        found = with_topology_read({"topology": str(file), "client": "client-go", **options})
+        file.unlink()
+        return found
+
+    with without_engine(lambda _: None):
+        yield read
+
+
+def surveyed(options):
+    return survey.survey_engine(RoundOrder(0, Recipe("bank", 1), 90, options))
+
+
+def test_every_round_has_the_cluster_of_the_file_and_some_lose_a_zone(given, tmp_path):
+    options = given("topology.yaml")
+    write_tally(tmp_path, RoundsTally(3, None, options, nemeses=surveyed(options).nemeses))
+    tally = continued(tmp_path, RoundsTally, FIXED_IN_ROUNDS, options)
+    tally.nemeses = tuple(name for name in tally.nemeses if name in ("zone-loss", "kill", "partition"))
+    recipes = [draw_next(tally) for _ in range(8)]
+    assert any("zone-loss" in each.nemeses for each in recipes)
+    for recipe in (each for each in recipes if each.workload != PROGRAMS):
+        servers = round_spec(RoundOrder(1, recipe, 90, tally.given)).docker
+        assert (servers.kv, servers.replicas, servers.small_limits, servers.api_v2) == (6, 5, None, False)
+
+
+def test_the_search_names_what_the_file_rules_out(given):
+    found = surveyed(given("tidb-cluster.yaml", "apply-pool-size = 4", 'disk-hang-timeout = "0s"', version="v8.5.7"))
+    notes = "\n".join(found.notes)
+    assert "--topology rules out focused rounds, rounds with small limits" in notes
+    assert '"a store is replaced": with isolation-level' in notes
+    assert "a store is replaced" not in found.outages
+    assert "a store's disk hangs until it exits" not in found.outages
+    assert "a store is dead" in found.outages
+
+
+def test_without_labels_no_zone_is_lost(given):
+    found = surveyed(given("tidb-cluster.yaml", "      [replication]", "      [other]"))
+    assert "zone-loss" not in found.nemeses
+    assert any(note.startswith("no round has zone-loss") for note in found.notes)
+
+
+def test_an_api_version_in_the_file_is_not_called_untested(given):
+    options = given("topology.yaml", "raft-engine.dir: /nvme1/raft-engine", "storage.api-version: 2", version="master")
+    tally = RoundsTally(1, None, options | {"only-new": True})
+    assert any("ask for API version 2" in sentence for sentence in leave_out_triggers(tally))
+    assert "API version 2" not in [each.trigger for each in tally.left_out]
