@@ -107,13 +107,13 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
     ``version`` is the one that TiKV reports; by default its tag counts.
     """
     given = tally.given | ({API_VERSION: 2} if api_version_in_files(tally.given) == 2 else {})
-    versions = [version or given.get("version", SERVERS["version"].default), *filter(None, [given.get("upgrade-to")])]
+    version = version or given.get("version", SERVERS["version"].default)
     tally.left_out = []
     warnings = []
     avoided: list[Trigger] = []
     for trigger in TRIGGERS if given.get("only-new") else ():
         bug = shipped_findings()[trigger.finding]
-        if not any(map(bug.is_expected_in, versions)) or (tally.workload and not trigger.concerns(tally.workload)):
+        if not bug.is_expected_in(version) or (tally.workload and not trigger.concerns(tally.workload)):
             continue
         entry = LeftOut(trigger.what, bug.id, bug.title, bug.link, bug.fixed_in)
         if _is_asked_for(trigger, given, avoided):

@@ -92,12 +92,11 @@ def test_without_the_option_the_draw_is_unchanged():
     ],
 )
 def test_only_a_release_with_the_bug_loses_its_trigger(having, lacking, workload, option, values):
-    def triggers(version, **given):
-        return {value for (value,) in drawn(search(version, workload, 20, **given)[0], option)} & values
+    def triggers(version):
+        return {value for (value,) in drawn(search(version, workload, 20)[0], option)} & values
 
     assert not triggers(having)
     assert triggers(lacking)
-    assert not triggers(lacking, upgrade_to=having)
 
 
 def test_the_guide_does_not_wait_for_an_api_version_that_is_left_out():
