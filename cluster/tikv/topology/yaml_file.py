@@ -15,6 +15,7 @@ from quorumquake.harness.core.text import printable
 T = TypeVar("T")
 
 _TAG: Final = "tag:yaml.org,2002:"
+_FALSE_SPACES: Final = {"\t": "the tabs", "\xa0": "the non-breaking spaces"}
 _NOUNS: Final = {dict: "a map", list: "a list", str: "text", int: "a whole number"}
 
 
@@ -87,7 +88,10 @@ def _why_invalid(error: Exception, text: str) -> str:
     if re.search(r"^\[[\w.-]+\]\s*$", text, re.MULTILINE):
         return "it is not YAML; the TOML file of a server belongs to --kv-config or --pd-config"
     if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark:
-        return f"line {error.problem_mark.line + 1} is not valid YAML: {error.problem}"
+        lines = text.splitlines()[max(error.problem_mark.line - 1, 0) : error.problem_mark.line + 1]
+        blanks = [name for blank, name in _FALSE_SPACES.items() if blank in "".join(lines)]
+        hint = f"; replace {blanks[0]} there with plain spaces" if blanks else ""
+        return f"line {error.problem_mark.line + 1} is not valid YAML: {error.problem}{hint}"
     return f"it is not valid YAML: {str(error).splitlines()[0]}"
 
 
@@ -102,7 +106,8 @@ def of_type(value: Any, kind: type[T], name: str) -> T:
         return kind()
     if type(value) is not kind:
         hint = ": put it in quotes" if kind is str and isinstance(value, int | float) else ""
-        shown = _NOUNS[type(value)] if isinstance(value, dict | list) else printable(value, 40)
+        hint = ": remove its quotes" if kind is int and isinstance(value, str) and value.isdecimal() else hint
+        shown = _NOUNS[type(value)] if isinstance(value, dict | list) else printable(repr(value), 40)
         raise UsageError(f"{name} must be {_NOUNS[kind]}, not {shown}{hint}")
     return value
 
@@ -142,6 +147,6 @@ def _plain(value: Any, name: str) -> Any:
     if isinstance(value, list):
         return [as_settings(each, name) if isinstance(each, dict) else _plain(each, name) for each in value]
     is_number = isinstance(value, int | float) and abs(value) < 2**64 and math.isfinite(value)
-    if not is_number and not (isinstance(value, str) and value.isprintable()):
+    if not is_number and not (isinstance(value, str) and not re.search("[\ud800-\udfff]", value)):
         raise UsageError(f"{name} has the value {printable(repr(value), 40)}, which no server takes")
     return value
