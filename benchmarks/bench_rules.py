@@ -67,7 +67,10 @@ def main(messages: str = "1000000") -> None:
         sys.exit(f"the record must be whole and sound: {results}")
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1000
     cases = sum(count.checked for count in results.counts.values())
-    print(f"{results.messages:,} messages, {cases:,} cases: {took:.1f} s of CPU, {peak:.0f} MB")
+    undecided = sum(count.undecided for count in results.counts.values())
+    print(
+        f"{results.messages:,} messages, {cases:,} cases, {undecided:,} undecided: {took:.1f} s of CPU, {peak:.0f} MB"
+    )
 
 
 if __name__ == "__main__":

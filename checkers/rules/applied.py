@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from quorumquake.checkers.rules.evidence import Cases
-from quorumquake.checkers.rules.group import Group, Logged
+from quorumquake.checkers.rules.group import Group, Logged, Resume
 from quorumquake.harness.history.store_message import FIRST_INDEX, Message
 
 RAISE_VERSION: Final = ("split", "prepare-merge", "commit-merge", "rollback-merge")
@@ -32,7 +32,7 @@ class Step(NamedTuple):
 
 
 def steps_of(group: Group, log: Sequence[Logged]) -> Iterator[Step]:
-    """Yield a step for each entry of a committed log."""
+    """Yield a step for each entry of a committed log. At its end, note in the group where the next part goes on."""
     ceilings = list(_ceilings(group, log))
     expected = FIRST_INDEX
     spent: float = 0  # the highest version that an earlier entry may have raised
@@ -40,10 +40,14 @@ def steps_of(group: Group, log: Sequence[Logged]) -> Iterator[Step]:
         index, command = logged.entry.index, logged.entry.command
         if index != expected:
             spent = min((version for last, version in ceilings if last >= index - 1), default=math.inf) - 1
+        if index == group.resume.index:
+            spent = min(spent, group.resume.spent)
         yield Step(logged, index != expected, command.version > spent)
         if command.kind in RAISE_VERSION:
             spent = max(spent, command.version)
         expected = index + 1
+    if expected > group.resume.index:
+        group.resume = Resume(expected, spent)
 
 
 def _ceilings(group: Group, log: Sequence[Logged]) -> Iterator[tuple[int, int]]:

@@ -9,11 +9,12 @@ from collections.abc import Iterable
 from typing import Final
 
 from quorumquake.checkers.rules.applied import check_epochs, steps_of
+from quorumquake.checkers.rules.borders import Carried
 from quorumquake.checkers.rules.catalogue import OF_REGIONS, OF_TRANSACTIONS
 from quorumquake.checkers.rules.clients import ClientKnowledge
 from quorumquake.checkers.rules.committed import check_acks_of_earlier_terms, check_read_terms, committed_log
 from quorumquake.checkers.rules.evidence import Cases
-from quorumquake.checkers.rules.members import check_elections, check_merges, possible_members
+from quorumquake.checkers.rules.members import Membership, check_elections, check_merges
 from quorumquake.checkers.rules.messages import MessageReader
 from quorumquake.checkers.rules.replay import replay
 from quorumquake.checkers.rules.transactions import Transactions
@@ -33,31 +34,34 @@ _UNREADABLE: Final = {  # by the kind of a command, the rules that would have to
 def check_rules(batches: Iterable[Batch], trace: RequestTrace | None) -> RuleResults:
     """Check all rules on a record. Without a trace, the cases that need it are undecided."""
     cases = Cases()
-    reader = MessageReader(cases, is_whole=True)
+    carried = Carried()
+    reader = MessageReader(cases, carried)
     earlier: list[int] = []  # the sizes of the checked parts
     for batch in batches:
         if reader.count >= PART_MESSAGES:
-            _check_part(reader, trace, cases)
+            _check_part(reader, carried.membership, trace, cases)
             earlier.append(reader.count)
-            reader = MessageReader(cases, is_whole=False)
+            reader.begin_part()
         reader.read(batch)
-    _check_part(reader, trace, cases)
+    _check_part(reader, carried.membership, trace, cases)
     results = cases.results(sum(earlier) + reader.count)
     if earlier:
-        results.gaps.append(f"The record was checked in {len(earlier) + 1} parts, and each border counts as a gap.")
+        results.gaps.append(
+            f"The record was checked in {len(earlier) + 1} parts, so a breach that spans two may be missed."
+        )
     if not trace:
         results.gaps.append("Without a trace of requests, read-index and commit-above-reads leave cases undecided.")
     return results
 
 
-def _check_part(reader: MessageReader, trace: RequestTrace | None, cases: Cases) -> None:
+def _check_part(reader: MessageReader, membership: Membership, trace: RequestTrace | None, cases: Cases) -> None:
     groups = reader.groups
     kinds = {logged.entry.command.kind for group in groups.values() for logged in group.entries.values()}
     for kind, (rules, reason) in _UNREADABLE.items():
         if kind in kinds:
             cases.left_out |= dict.fromkeys(rules, reason)
 
-    configurations = possible_members(groups)
+    configurations = membership.add(groups)
     logs = []
     for group in groups.values():
         log = committed_log(group, cases)

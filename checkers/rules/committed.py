@@ -62,10 +62,8 @@ def _check_complete(term: Term, commit: Message, replaced: list[int], cases: Cas
             f"which was committed by term {commit.term}."
         )
         cases.breach("leader-complete", leader.region, text, evidence)
-    elif campaign or term.log:
-        cases.held["leader-complete"] += 1
-    else:
-        cases.undecided["leader-complete"] += 1
+    elif not term.is_judged:
+        (cases.held if campaign or term.log else cases.undecided)["leader-complete"] += 1
     return lacking
 
 

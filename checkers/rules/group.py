@@ -19,7 +19,7 @@ class Logged(msgspec.Struct, gc=False):
     Attributes:
         previous_term: the term of the entry before it; 0 if the append did not say.
         safe_point: garbage collection had not passed this timestamp when the entry was proposed.
-        is_whole: whether the record has no gap before the append.
+        is_whole: whether that is certainly the first append, and the check knows what its leader had received.
     """
 
     entry: Entry
@@ -39,7 +39,7 @@ class Term:
 
     Attributes:
         leader: the first message that only a leader sends.
-        is_whole: whether the record has no gap before that message.
+        is_whole: whether the check knows all messages of the term before that one.
         electors: the peers whose vote for the leader may have reached it by then.
         commit: the leader's message with the highest commit index.
         log: the terms of the entries that the leader has, by their index, as far as it has named them.
@@ -48,6 +48,13 @@ class Term:
         grants: by candidate, the peers whose vote the relay has not lost.
         acks: each peer's acknowledgement of the highest index.
         acks_before: by a peer and an index, its highest acknowledgement before the first append after that index.
+
+    The other attributes sum up the earlier parts of a long record:
+        is_judged: whether they had the leader already.
+        appended: by peer, the highest index after which the leader has sent an append.
+        proposed: the index of the leader's last entry.
+        change: the last entry up to there that changes the epoch or shortens the log.
+        snapshot: the leader's snapshot with the highest index.
     """
 
     leader: Message | None = None
@@ -60,6 +67,11 @@ class Term:
     grants: dict[int, set[int]] = field(default_factory=dict)
     acks: dict[int, Message] = field(default_factory=dict)
     acks_before: dict[tuple[int, int], Message | None] = field(default_factory=dict)
+    is_judged: bool = False
+    appended: dict[int, int] = field(default_factory=dict)
+    proposed: int = 0
+    change: Logged | None = None
+    snapshot: Message | None = None
 
 
 class MergeStart(NamedTuple):
@@ -71,11 +83,18 @@ class MergeStart(NamedTuple):
 
 
 class ReadIndex(NamedTuple):
-    """The first request with some id, the highest commit before it, and whether the record has no gap before it."""
+    """The first request with some id, the highest commit before it, and whether it is certainly the first."""
 
     request: Message
     commit: Message | None
     is_whole: bool
+
+
+class Resume(NamedTuple):
+    """The first entry that was not replayed yet, and the highest version that an earlier one may have raised."""
+
+    index: int = 0
+    spent: float = 0
 
 
 @dataclass(slots=True)
@@ -89,6 +108,9 @@ class Group:
         log_ends: the messages in which a peer says where its log ends.
         reads: each response with a read index, after its request.
         claims: the first announcement of each safe timestamp, by its version, index and timestamp.
+        is_whole: false if the check of a long record has discarded all that it knew of the region.
+        other_commits: the highest commit index of the responses that it has discarded from ``commits``.
+        resume: where the replay of the committed log has ended.
     """
 
     terms: dict[int, Term] = field(default_factory=lambda: defaultdict(Term))
@@ -101,3 +123,6 @@ class Group:
     asked: dict[bytes, ReadIndex] = field(default_factory=dict)
     reads: list[tuple[ReadIndex, Message]] = field(default_factory=list)
     claims: dict[tuple[int, int, int], Message] = field(default_factory=dict)
+    is_whole: bool = True
+    other_commits: int = 0
+    resume: Resume = field(default_factory=Resume)

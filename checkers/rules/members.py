@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from quorumquake.checkers.rules.applied import RAISE_VERSION
@@ -24,29 +24,65 @@ from quorumquake.harness.history.store_message import (
 
 Configurations = Mapping[tuple[int, int], set[Members]]  # the possible members, by region and conf_ver
 
+KEPT_CONF_VERS: Final = 16  # below the highest of a region, from one part of a long record to the next
+
 _CHANGES: Final = ("change-members", *RAISE_VERSION)
+_RAISE_CONF_VER: Final = ("change-members", "prepare-merge")
 _AFTER_JOINT: Final = {INCOMING: VOTER, DEMOTING: LEARNER}
 
 
-def possible_members(groups: Mapping[int, Group]) -> Configurations:
-    """Return what snapshots and merges state, and what each proposed change would make of that."""
-    changes = [
-        (region, logged.entry.command)
-        for region, group in groups.items()
-        for logged in group.entries.values()
-        if logged.entry.command.kind in _CHANGES
-    ]
-    regions = [each.state for group in groups.values() for each in group.snapshots]
-    regions += [command.other for _, command in changes]
-    stated = {(each.id, each.conf_ver): {each.members} for each in regions if each and each.members}
-    derived: dict[tuple[int, int], set[Members]] = defaultdict(set)
-    # A split gives its conf_ver to new regions, so it precedes their changes.
-    changes.sort(key=lambda each: (each[1].conf_ver, each[1].kind != "split", each[1].version))
-    for region, command in changes:
-        for members in list(stated.get((region, command.conf_ver)) or derived.get((region, command.conf_ver), ())):
-            for changed, steps, after in _outcomes(region, command, members):
-                derived[changed, command.conf_ver + steps].add(after)
-    return {**derived, **stated}
+class Membership:
+    """The members that regions could have had, over all parts of a record."""
+
+    def __init__(self) -> None:
+        self._stated: dict[tuple[int, int], set[Members]] = {}
+        self._derived: dict[tuple[int, int], set[Members]] = defaultdict(set)
+        self._changes: dict[tuple[object, ...], tuple[int, Command]] = {}  # a later snapshot may state what they change
+        self._lowest: dict[int, int] = {}  # by region, the conf_ver below which ``trim`` has discarded all
+
+    def add(self, groups: Mapping[int, Group]) -> Configurations:
+        """Return what snapshots and merges have stated so far, and what each proposed change would make of that."""
+        changes = [
+            (region, logged.entry.command)
+            for region, group in groups.items()
+            for logged in group.entries.values()
+            if logged.entry.command.kind in _CHANGES
+        ]
+        regions = [each.state for group in groups.values() for each in group.snapshots]
+        for each in (*regions, *(command.other for _, command in changes)):
+            if each and each.members and each.conf_ver >= self._lowest.get(each.id, 0):
+                self._stated[each.id, each.conf_ver] = {each.members}
+        changes += self._changes.values()
+        # A split gives its conf_ver to new regions, so it precedes their changes.
+        changes.sort(key=lambda each: (each[1].conf_ver, each[1].kind != "split", each[1].version))
+        for region, command in changes:
+            if command.kind in _RAISE_CONF_VER:
+                self._changes[region, command.conf_ver, command.kind, command.changes] = region, command
+            before = (region, command.conf_ver)
+            for members in list(self._stated.get(before) or self._derived.get(before, ())):
+                for changed, steps, after in _outcomes(region, command, members):
+                    if command.conf_ver + steps >= self._lowest.get(changed, 0):
+                        self._derived[changed, command.conf_ver + steps].add(after)
+        return {**self._derived, **self._stated}
+
+    def regions(self) -> set[int]:
+        """Return the regions of which some members are known."""
+        return {region for region, _ in (*self._stated, *self._derived)}
+
+    def trim(self, regions: Iterable[int]) -> None:
+        """Keep only the latest configurations and changes of these regions."""
+        lowest = self._lowest = {region: self._lowest.get(region, 0) for region in regions}
+        changed = ((region, command.conf_ver) for region, command in self._changes.values())
+        for region, conf_ver in (*self._stated, *changed):  # a region may never reach a derived one
+            if region in lowest:
+                lowest[region] = max(lowest[region], conf_ver - KEPT_CONF_VERS)
+
+        def is_kept(region: int, conf_ver: int) -> bool:
+            return region in lowest and conf_ver >= lowest[region]
+
+        self._stated = {key: each for key, each in self._stated.items() if is_kept(*key)}
+        self._derived = defaultdict(set, {key: each for key, each in self._derived.items() if is_kept(*key)})
+        self._changes = {key: each for key, each in self._changes.items() if is_kept(each[0], each[1].conf_ver)}
 
 
 def _outcomes(region: int, command: Command, members: Members) -> Iterator[tuple[int, int, Members]]:
@@ -77,7 +113,7 @@ def check_elections(group: Group, configurations: Configurations, cases: Cases) 
     """Check that each leader had enough votes, in a configuration between its campaign and its first message."""
     for term in group.terms.values():
         leader = term.leader
-        if leader is None:
+        if leader is None or term.is_judged:
             continue
         campaign = term.campaigns.get(leader.sender)
         conf_vers = {leader.conf_ver, (campaign or leader).conf_ver}
@@ -130,15 +166,15 @@ def _obstacles(
     """Yield each reason against a merge, with its evidence."""
     message, entry = merge.logged.message, merge.logged.entry
     min_index = entry.command.index
-    for snapshot in group.snapshots:
+    for snapshot in filter(None, (group.terms[entry.term].snapshot, *group.snapshots)):
         if snapshot.term == entry.term and snapshot.time < message.time and min_index <= snapshot.index < entry.index:
             yield f"a snapshot was to replace the log of peer {snapshot.receiver} up to {snapshot.index}", [snapshot]
     if group.terms[entry.term].log.get(min_index - 1, entry.term) < entry.term:
         yield "a snapshot of an earlier leader may replace the entries from there on", [group.terms[entry.term].leader]
-    change = _last_change_before(group, merge.logged)
+    change = last_change_up_to(group, entry.index - 1, merge.logged.previous_term)
     for peer in followers:
         ack, report = merge.acks.get(peer), merge.commits.get(peer)
-        commit = report.commit if report else 0
+        commit = max(report.commit if report else 0, group.other_commits)
         if max(ack.index if ack else 0, commit) < min_index - 1:
             yield f"peer {peer} had not acknowledged entry {min_index - 1}", [ack]
         if change and commit < change.entry.index:
@@ -146,10 +182,12 @@ def _obstacles(
             yield f"peer {peer} had not reported {what} as committed", [change.line(), report]
 
 
-def _last_change_before(group: Group, logged: Logged) -> Logged | None:
-    """Return the last entry before ``logged`` that changes the epoch or shortens the log, if the record has it."""
-    while before := group.entries.get((logged.entry.index - 1, logged.previous_term)):
-        if before.entry.command.kind in (*_CHANGES, "compact-log"):
-            return before
-        logged = before
-    return None
+def last_change_up_to(group: Group, index: int, term: int) -> Logged | None:
+    """Return the last entry up to this one that changes the epoch or shortens the log, if the record has it."""
+    while logged := group.entries.get((index, term)):
+        if logged.entry.command.kind in (*_CHANGES, "compact-log"):
+            return logged
+        index, term = index - 1, logged.previous_term
+    # Every log with this entry agrees up to it with the log of its term's leader.
+    change = group.terms[term].change if term in group.terms else None
+    return change if change and change.entry.index <= index else None

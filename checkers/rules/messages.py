@@ -6,9 +6,9 @@ relay saw before that message. Even two messages of one peer can overtake each o
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable
 
+from quorumquake.checkers.rules.borders import Carried
 from quorumquake.checkers.rules.evidence import Cases
 from quorumquake.checkers.rules.group import Group, Logged, MergeStart, ReadIndex, Term
 from quorumquake.checkers.rules.wording import entry_line
@@ -19,19 +19,26 @@ class MessageReader:
     """Reads consecutive batches of a record.
 
     Attributes:
-        groups: by the id of the region.
-        count: how many messages it has read.
+        groups: those with messages in this part of the record, by the id of the region.
+        count: how many messages this part has.
         span: the times of the first and the last one.
     """
 
-    def __init__(self, cases: Cases, *, is_whole: bool) -> None:
-        self.groups: dict[int, Group] = defaultdict(Group)
+    def __init__(self, cases: Cases, carried: Carried) -> None:
+        self.groups: dict[int, Group] = {}
         self.count = 0
         self.span = (0, 0)
         self._cases = cases
         self._held = cases.held
-        self._is_whole = is_whole  # only then does it prove anything that a message is absent
+        self._carried = carried
+        self._forgotten = carried.forgotten
+        self._is_whole = True  # only then does it prove anything that a message is absent
         self._safe_point = 0
+
+    def begin_part(self) -> None:
+        """Discard the messages so far, except for what the rules need of them later."""
+        self._carried.keep(self.groups)
+        self.groups, self.count, self.span = {}, 0, (0, 0)
 
     def read(self, batch: Batch) -> None:
         """Add the next batch."""
@@ -55,15 +62,22 @@ class MessageReader:
             "read-index-response": self._read_index_response,
             "check-leader": self._check_leader,
         }
+        groups = self.groups
         for message in batch.messages:
             if message.fate != RELEASED and (handle := handlers.get(message.type)):
-                handle(self.groups[message.region], message)
+                if (group := groups.get(message.region)) is None:
+                    group = groups[message.region] = self._carried.take(message.region)
+                handle(group, message)
+
+    def _knows_all(self, group: Group, region: int, name: int | bytes) -> bool:
+        """Return whether the check has every earlier message of a term, or of a read with this id."""
+        return self._is_whole and group.is_whole and not self._forgotten.has(region, name)
 
     def _lead(self, group: Group, message: Message) -> Term | None:
         """Note a message that only a leader sends. Return its term, or None if that has another leader."""
         term = group.terms[message.term]
         if term.leader is None:
-            term.leader, term.is_whole = message, self._is_whole
+            term.leader, term.is_whole = message, self._knows_all(group, message.region, message.term)
             term.electors = frozenset(term.grants.get(message.sender, ())) | {message.sender}
         elif term.leader.sender != message.sender:
             text = f"Peers {term.leader.sender} and {message.sender} both led {_term_of(message)}."
@@ -85,7 +99,8 @@ class MessageReader:
         term = self._lead(group, message)
         if term is None:
             return
-        if self._is_whole:
+        is_whole = self._is_whole and term.is_whole
+        if is_whole and message.index > term.appended.get(message.receiver, -1):
             term.acks_before.setdefault((message.receiver, message.index), term.acks.get(message.receiver))
         if previous := message.log_term:
             term.log[message.index] = previous
@@ -94,7 +109,7 @@ class MessageReader:
             if known := group.entries.get((entry.index, entry.term)):
                 self._compare(known, message, entry, previous)
             else:
-                logged = Logged(entry, message, previous, self._safe_point, self._is_whole)
+                logged = Logged(entry, message, previous, self._safe_point, is_whole and entry.index > term.proposed)
                 group.entries[entry.index, entry.term] = logged
                 if entry.command.kind == "prepare-merge" and entry.term == message.term:
                     commits = {peer: each for (leader, peer), each in group.commits.items() if leader == message.sender}
@@ -165,7 +180,8 @@ class MessageReader:
 
     def _read_index(self, group: Group, message: Message) -> None:
         if message.read_id and message.read_id not in group.asked:  # a response may belong to any repeated request
-            group.asked[message.read_id] = ReadIndex(message, group.commit, self._is_whole)
+            is_first = self._knows_all(group, message.region, message.read_id)
+            group.asked[message.read_id] = ReadIndex(message, group.commit, is_first)
 
     def _read_index_response(self, group: Group, message: Message) -> None:
         if asked := group.asked.get(message.read_id):
