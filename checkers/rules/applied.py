@@ -40,13 +40,13 @@ def steps_of(group: Group, log: Sequence[Logged]) -> Iterator[Step]:
         index, command = logged.entry.index, logged.entry.command
         if index != expected:
             spent = min((version for last, version in ceilings if last >= index - 1), default=math.inf) - 1
-        if index == group.resume.index:
+        if index == group.resume.next_index:
             spent = min(spent, group.resume.spent)
         yield Step(logged, index != expected, command.version > spent)
         if command.kind in RAISE_VERSION:
             spent = max(spent, command.version)
         expected = index + 1
-    if expected > group.resume.index:
+    if expected > group.resume.next_index:
         group.resume = Resume(expected, spent)
 
 

@@ -46,7 +46,7 @@ class Carried:
 
     def _essentials(self, region: int, group: Group) -> Group:
         kept = Group(commit=group.commit, is_whole=group.is_whole, resume=group.resume)
-        pending = sorted(place for place in group.entries if place[0] >= group.resume.index)
+        pending = sorted(place for place in group.entries if place[0] >= group.resume.next_index)
         kept.entries = {place: group.entries[place] for place in pending[-MOST_PENDING:]}
         for age, number in enumerate(sorted(group.terms, reverse=True)):
             if age < MOST_TERMS and len(group.terms[number].acks) <= MOST_PEERS:

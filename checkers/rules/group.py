@@ -93,7 +93,7 @@ class ReadIndex(NamedTuple):
 class Resume(NamedTuple):
     """The first entry that was not replayed yet, and the highest version that an earlier one may have raised."""
 
-    index: int = 0
+    next_index: int = 0
     spent: float = 0
 
 
