@@ -58,6 +58,7 @@ class FuzzSearch(Source[list[Trace | None]]):
     began: float = field(default_factory=time.monotonic)
     run_with_faults: Callable[[Sequence[Program]], list[Trace | None]] | None = None
     policy: ShrinkPolicy = field(default_factory=ShrinkPolicy)
+    _batch_end: float = field(default=math.inf, init=False)
 
     def explore(self, limit_s: float) -> None:
         """Draw and judge programs until the time has passed. What has failed by then is still shrunk."""
@@ -83,7 +84,17 @@ class FuzzSearch(Source[list[Trace | None]]):
         if tally.given.get("change-feed"):
             stream = Streams(tally.seed)("subscriptions", tally.drawn)
             programs = [with_subscriptions(each, stream) for each in programs]
-        return partial(self.run_with_faults or self.run, programs)
+        return partial(self._run_batch, programs)
+
+    def is_batch_over(self) -> bool:
+        """Return whether ``run`` should leave out the programs that have not begun, because their round is over."""
+        return time.monotonic() > self._batch_end
+
+    def _run_batch(self, programs: Sequence[Program]) -> list[Trace | None]:
+        self._batch_end = self._end if self.policy.is_round else math.inf
+        traces = (self.run_with_faults or self.run)(programs)
+        self._batch_end = math.inf
+        return traces
 
     def record(self, place: int, outcome: list[Trace | None], worker: Worker) -> Counted:
         """Judge a batch, and shrink what has failed."""

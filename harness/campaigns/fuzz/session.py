@@ -12,7 +12,7 @@ import statistics
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -25,7 +25,7 @@ from quorumquake.checkers.store.programs import Violation
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program, client_version
-from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters, go_source
+from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.cluster.tikv.probes import ProbedCluster
@@ -35,7 +35,7 @@ from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials, crash_findin
 from quorumquake.harness.campaigns.fuzz.faults import ProgramFaults
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
-from quorumquake.harness.campaigns.fuzz.tally import TRACES, FuzzTally, write_result
+from quorumquake.harness.campaigns.fuzz.tally import TRACES, FuzzTally, write_finding, write_result
 from quorumquake.harness.campaigns.fuzz.watched import WatchedCluster, describe_exit
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
@@ -44,13 +44,12 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.core.text import count
-from quorumquake.harness.history.run_folder import LOGS, make_latest_beside, write_whole
+from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.console import say
 from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
-from quorumquake.reports.known import draft_entry
 
 _FOR_BUG_REPORTS: Final = ("git_hashes", "machine", "settings")  # of the description of a cluster
 
@@ -188,7 +187,7 @@ class FuzzSession:
 
     async def _run_and_confirm(self, programs: Sequence[Program], faults: ProgramFaults | None) -> list[Trace | None]:
         async with faults.in_force(self._folder) if faults else contextlib.nullcontext():
-            traces = await self._run_and_record(programs)
+            traces = await self._run_and_record(programs, self._search.is_batch_over)
         if self._spec.docker is None or self._must_stop():  # on another cluster, other clients may resolve locks
             return traces
         probed = ProbedCluster(lambda: self.cluster.pd_addresses, self._access)
@@ -196,8 +195,13 @@ class FuzzSession:
         self._record([each for each in confirmed.values() if each.is_calm])  # their first lines lack the proof
         return [confirmed.get(at, trace) for at, trace in enumerate(traces)]
 
-    async def _run_and_record(self, programs: Sequence[Program]) -> list[Trace | None]:
-        traces = await self._watched.run(programs, self._must_stop)
+    async def _run_and_record(
+        self, programs: Sequence[Program], is_over: Callable[[], bool] = lambda: False
+    ) -> list[Trace | None]:
+        errors = self._interpreters.errors.total()
+        traces = await self._watched.run(programs, lambda: self._must_stop() or is_over())
+        if is_over():  # programs begin in order, and each one ends with a trace or an error
+            del traces[sum(map(bool, traces)) + self._interpreters.errors.total() - errors :]
         self._result.failure = self._result.failure or self._watched.failure
         self._record(traces)
         return traces
@@ -258,15 +262,8 @@ class FuzzSession:
         say(f"found: {finding.signature}")
         taken = {each.folder for each in self._result.findings}
         paths = (self._folder / f"finding-{number}" for number in itertools.count(1))
-        folder = next(path for path in paths if str(path) not in taken)
-        finding.folder = str(folder)
-        with contextlib.suppress(OSError):  # writing the files says why
-            folder.mkdir()
-        write_whole(folder / "program.json", msgspec.json.format(msgspec.json.encode(finding.trace.program)) + b"\n")
-        about = f"{finding.signature}. {finding.violation.explanation}"
-        source = go_source(finding.trace, finding.violation.steps, about, own_cluster=self._is_ours)
-        write_whole(folder / "main.go", source.encode())
-        write_whole(folder / "known.toml", draft_entry(finding.anomaly, finding.signature).encode())
+        finding.folder = str(next(path for path in paths if str(path) not in taken))
+        write_finding(finding, own_cluster=self._is_ours)
 
     def _update_tally(self) -> None:
         """Add what the cluster and the interpreters have counted to the counts of earlier sessions."""

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.cluster.tikv.clients.client_go.interpreter import go_source
 from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, Count, Tally, read_tally
 from quorumquake.harness.core.steps import Trace
 from quorumquake.harness.history.run_folder import REPORT, read_json, write_whole
 from quorumquake.reports.fuzz import render_fuzz
-from quorumquake.reports.fuzz_result import FuzzResult
+from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
+from quorumquake.reports.known import draft_entry
 
 TRACES: Final = "programs.jsonl"
 
@@ -55,6 +58,18 @@ class FuzzTally(Tally, kw_only=True):
             raise ValueError("a form belongs to no finding")
         if any(len(each.outcomes) != len(each.program.steps) + 1 for each in self.unshrunk):
             raise ValueError("a program lacks outcomes")
+
+
+def write_finding(finding: FuzzFinding, *, own_cluster: bool) -> None:
+    """Write the program of a finding into its folder, as JSON and in Go, and an entry for ``--known``."""
+    folder = Path(finding.folder)
+    with contextlib.suppress(OSError):  # writing the files says why
+        folder.mkdir()
+    write_whole(folder / "program.json", msgspec.json.format(msgspec.json.encode(finding.trace.program)) + b"\n")
+    about = f"{finding.signature}. {finding.violation.explanation}"
+    source = go_source(finding.trace, finding.violation.steps, about, own_cluster=own_cluster)
+    write_whole(folder / "main.go", source.encode())
+    write_whole(folder / "known.toml", draft_entry(finding.anomaly, finding.signature).encode())
 
 
 def write_result(folder: Path, result: FuzzResult) -> None:

@@ -3,12 +3,16 @@
 import asyncio
 import json
 import sys
+import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
+from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters
+from quorumquake.harness.campaigns import loop
 from quorumquake.harness.campaigns.fuzz import command, crashes, search, session, watched
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
@@ -109,6 +113,29 @@ def test_a_crash_that_is_accepted_by_its_panic_needs_no_further_cluster(clusters
 def test_a_cluster_that_stays_is_not_crashed_again(clusters, cluster):
     result = command.run_fuzz(None, {"concurrency": 1, "cluster": cluster})
     assert (result.exit_code, result.findings, len(clusters)) == (ExitCode.ANOMALY, [], 1)
+
+
+@pytest.mark.parametrize(("is_round", "drawn", "judged"), [(True, 2, 1), (False, 4, 3)])
+def test_a_round_starts_no_program_after_its_limit_and_counts_all_that_began(
+    clusters, monkeypatch, is_round, drawn, judged
+):
+    ask, late_s = Interpreters._ask, []
+
+    async def fail_late_at_second(self, lane, program):
+        if program != PROGRAMS[2]:
+            return await ask(self, lane, program)
+        late_s.append(1e6)
+        return "an error"
+
+    def monotonic(real=time.monotonic):
+        return real() + sum(late_s)
+
+    monkeypatch.setattr(Interpreters, "_ask", fail_late_at_second)
+    for module in (search, loop):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=monotonic))
+    monkeypatch.setattr(search, "draw_programs", lambda *_: [PROGRAMS[each] for each in (0, 2, 0, 0)])
+    result = command.run_fuzz(None, {"concurrency": 1}, is_round=is_round)
+    assert (result.drawn, result.judged) == (drawn, judged)
 
 
 def test_a_program_with_another_panic_does_not_explain_a_crash():
