@@ -72,7 +72,7 @@ from quorumquake.cluster.tikv.spare_stores import why_irreplaceable, why_no_plac
 from quorumquake.cluster.tikv.stop_timeout import stop_timeout_s
 from quorumquake.cluster.tikv.store_setup import RunNeeds
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
-from quorumquake.cluster.tikv.versions import check_tags, read_versions
+from quorumquake.cluster.tikv.versions import check_tags, version_of_tikv
 from quorumquake.cluster.tikv.zones import ZonedCluster
 from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.config.options import DockerOptions
@@ -401,9 +401,8 @@ class DockerCluster(TikvCluster):
         if self.upgrades is not None:
             facts = await self.upgrades.prepare(layout, partial(run_once, self._engine, layout.name))
             self.facts["upgrade"] = facts | await self._image_ids(self.upgrades.tag)
-        if self.setup.varied():  # some settings depend on the version, and a tag can be anything
-            versions = await read_versions(partial(run_once, self._engine, layout.name), layout, "")
-            self.setup.version = versions["tikv"].release or self.setup.version
+        # Some settings depend on the version, and a tag can be anything.
+        self.setup.version = await version_of_tikv(partial(run_once, self._engine, layout.name), layout.options)
         await asyncio.gather(*(self._create_host(host) for host in self.hosts.values()))
 
     def _create_network(self) -> None:

@@ -173,8 +173,8 @@ def replicas_of(options: DockerOptions) -> int:
 def store_layers(options: DockerOptions) -> dict[str, dict[str, Any]]:
     """Return the TiKV settings that override a store's file, by the option that asks for them. Later ones win."""
     layers = {_OPTION_OF_LAYER[name]: layer_named(name) for name in options.kv_layers}
-    if options.topology and options.deep:
-        layers["--deep"] = without_machine(layers["--deep"])
+    if options.topology:
+        layers = {option: without_machine(layer) for option, layer in layers.items()}
     if options.tick_ms:
         layers["--tick-ms"] = settings_for_tick(options.tick_ms)
     if options.small_limits:

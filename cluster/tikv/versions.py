@@ -5,6 +5,7 @@ A tag can be anything. So the programs themselves say their versions.
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Literal
@@ -13,7 +14,8 @@ import msgspec
 
 from quorumquake.cluster.tikv.layout import PROGRAMS, ClusterLayout
 from quorumquake.cluster.tikv.releases import NUMBERS
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 
 Order = Literal["newer", "older", "same", "unknown"]
 RunOnce = Callable[[str, Sequence[str]], Awaitable[str]]  # runs a command of an image, and returns its output
@@ -111,3 +113,11 @@ async def read_versions(run: RunOnce, layout: ClusterLayout, tag: str) -> dict[s
         EnvironmentFailure: one does not start.
     """
     return {role: ProgramVersion.parse(await run(layout.image(role, tag), [PROGRAMS[role], "-V"])) for role in PROGRAMS}
+
+
+async def version_of_tikv(run: RunOnce, options: DockerOptions) -> str:
+    """Return the version that the image of TiKV reports, or else its tag. The start of a store reports a broken one."""
+    with contextlib.suppress(EnvironmentFailure):
+        output = await run(f"{options.kv_image}:{options.version}", [PROGRAMS["tikv"], "-V"])
+        return ProgramVersion.parse(output).release or options.version
+    return options.version

@@ -196,6 +196,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
         churn=CHURN in options.nemesis,
         raft_faults=RAFT in options.nemesis,
         outages=OUTAGE in options.nemesis,
+        later_version="".join(options.releases[1:]),
     )
 
 

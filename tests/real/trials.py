@@ -201,6 +201,11 @@ TRIALS = {
         "--nemesis zone-loss,delay --time-limit 80",
         needs=(local_engine,),
     ),
+    "topology": Run(
+        f"quorumquake run bank --cluster docker --topology {shlex.quote(str(ROOT / 'examples' / 'topology.yaml'))} "
+        "--deep --nemesis deep,zone-loss --time-limit 5m --seed 87",
+        needs=(local_engine,),
+    ),
     "upgrade": Run(
         f"quorumquake run append {_IN_DOCKER} --nemesis pause --time-limit 140",
         needs=(second_version,),

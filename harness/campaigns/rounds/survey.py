@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import closing, suppress
+from functools import partial
 
 import msgspec
 
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import ensure_images, has_image, run_once
-from quorumquake.cluster.tikv.layout import PROGRAMS
 from quorumquake.cluster.tikv.releases import release_of
-from quorumquake.cluster.tikv.versions import ProgramVersion
+from quorumquake.cluster.tikv.versions import version_of_tikv
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
 from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
@@ -86,6 +86,5 @@ async def _ask_version(engine: Engine, servers: DockerOptions) -> str:
         if release_of(servers.version) is None:  # an image that is pulled by the tag of a release is that release
             await ensure_images(engine, [image], "")
         if await has_image(engine, image):
-            output = await run_once(engine, "survey", image, [PROGRAMS["tikv"], "-V"])
-            return ProgramVersion.parse(output).release or servers.version
+            return await version_of_tikv(partial(run_once, engine, "survey"), servers)
     return servers.version

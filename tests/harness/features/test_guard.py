@@ -22,8 +22,8 @@ GUARDED = {
 # All other reads. "if" marks one in a condition.
 ALLOWED = {
     # The released property may_add_faults; kv_layers, which names the file of settings; the property releases;
-    # the set of faults in a command line.
-    "harness/config/options.py": ["if deep", "deep", "deep", "deep", "upgrade_to"],
+    # the set of faults in a command line; the name of an option in its messages.
+    "harness/config/options.py": ["if deep", "deep", "deep", "deep", "upgrade_to", "upgrade-to"],
     "harness/config/given_options.py": ["deep"],  # copies it to DockerOptions, which is stored
     "nemesis/registry.py": ["deep"],  # the set of faults with the same name
     "harness/cli/parser.py": ["deep", "deep", "upgrade-to"],  # the commands that accept them
@@ -37,6 +37,7 @@ ALLOWED = {
     "cluster/sim/bugs/scans.py": ["deep"],  # an option that a planted bug needs
     "cluster/sim/bugs/stalls.py": ["deep", "deep"],  # the same
     "harness/run/clusters.py": ["deep"],  # the default time limit needs the timers before a run has features
+    "cluster/tikv/topology/resize.py": ["deep"],  # the spare store, which only the topology can count
     # These load or list the files of settings, all in the same way.
     "cluster/tikv/layout.py": ["deep", "kv_layers"],
     "cluster/tikv_in_docker.py": ["kv_layers"],
