@@ -27,7 +27,7 @@ class DamageExits:
     def doubts(self, ended: ServerExit) -> bool:
         """Return whether the damage may be the cause of an exit that does not name it.
 
-        An earlier line of the log speaks for a crash only if TiKV does not promise to survive this damage.
+        An earlier line on the damage excuses nothing, but then a panic does not prove a defect either.
         """
         fault = self._fault_of(ended)
         if fault is None or self.excuses(ended):
@@ -35,8 +35,6 @@ class DamageExits:
         if ended.failed_starts:  # the start of its replacement does not show that it could have started
             is_own_start = ended.restarted is not None and ended.restarted < (fault.removal_ns or fault.end_ns)
             return not is_own_start and not ended.has_outside_cause
-        if ended.is_plain_crash and not fault.exceeds_assumptions:
-            return False
         return _noticed(fault) is not False
 
     def note(self) -> str:

@@ -15,12 +15,10 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.hosts.exit_logs import cut, explain_exit
+from quorumquake.cluster.hosts.exit_logs import explain_exit
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import KILLED, ServerExit
-
-__all__ = ["Events", "ExitFinder", "OrderedStops", "ServerEvent", "cut", "explain_exit"]
 
 _ORDERED: Final = frozenset({0, 137, 143})  # how servers end after SIGTERM and SIGKILL
 RESTART_AFTER_NS: Final = SECOND  # between the failed start of a server and the next one

@@ -11,7 +11,7 @@ import msgspec
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.inside_stores import Damage
-from quorumquake.cluster.hosts.exits import cut
+from quorumquake.cluster.hosts.exit_logs import cut
 from quorumquake.cluster.hosts.node_disk import NodeDisk
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.failpoints import ReadLog

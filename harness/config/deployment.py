@@ -7,7 +7,8 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from quorumquake.harness.config.option_types import FILE, OptionType
+from quorumquake.harness.config.option_types import FILE
+from quorumquake.harness.core.errors import UsageError
 
 
 class Server(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -72,9 +73,12 @@ class Labels(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def _topology(value: Any) -> Deployment | str:
     """Accept a path, or the table in which a scenario or a tally has stored the content of that file."""
-    if isinstance(value, Mapping):
+    if not isinstance(value, Mapping):
+        return value if isinstance(value, Deployment) else FILE.convert(value)
+    try:
         return msgspec.convert(value, Deployment)
-    return value if isinstance(value, Deployment) else FILE.convert(value)
+    except msgspec.ValidationError as error:
+        raise UsageError(f"the stored topology is damaged: {error}") from None
 
 
-TOPOLOGY: Final = OptionType("FILE", "the path of an existing file, or a table that quorumquake has written", _topology)
+TOPOLOGY: Final = FILE._replace(convert=_topology)

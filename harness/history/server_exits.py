@@ -117,12 +117,6 @@ class ServerExit(msgspec.Struct):
         return self._own_words is not None
 
     @property
-    def is_plain_crash(self) -> bool:
-        """Whether it has crashed, and no part of its message can be missing."""
-        words = self._own_words
-        return self.cause == "crash" and words is not None and words.is_whole
-
-    @property
     def last_words(self) -> list[str]:
         """The texts that may excuse this exit: a panic's own message, and without a panic the end of the log."""
         words = self._own_words

@@ -38,6 +38,7 @@ from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.history.fault_table import OUTAGE, kind_row, needs_disks
+from quorumquake.nemesis.name_hints import require_nemeses
 from quorumquake.nemesis.registry import (
     ALL,
     CHURN,
@@ -248,7 +249,8 @@ def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
     if names is None or any(name in SETS and name not in own for name in names):
         some = ",".join(own or ("partition", "kill", "pause"))
         raise UsageError(f"with --hosts, name each fault that you allow, such as --nemesis {some}")
-    require_names("nemesis", [name for name in names if name not in NEMESES], [*own, *NEMESES])
+    require_nemeses([name for name in names if name not in NEMESES], SETS, own)
+    require_names("nemesis", [name for name in names if name not in NEMESES], [*own, *NEMESES])  # such as -NAME
     return tuple(OWN + name if name in own else name for name in names)
 
 

@@ -103,7 +103,8 @@ def test_only_a_replaced_store_shortens_the_timer_that_wakes_followers(kind):
 
 def test_an_outage_adds_one_varied_setting_and_keeps_the_others():
     with_it, without = (
-        set(settings_of(make_spec("bank", nemesis=name, vary_settings=True, **DOCKER))) for name in ("outage", "kill")
+        set(settings_of(make_spec("bank", nemesis=name, vary_settings=True, version="v8.5.7", **DOCKER)))
+        for name in ("outage", "kill")
     )
     assert [line.split()[0] for line in with_it ^ without] == ["raftstore.disk-hang-timeout"]
 

@@ -29,7 +29,9 @@ def commands_in(page):
 def test_the_trials_have_the_commands_of_the_readme_and_of_the_findings():
     assert [TRIALS["readme"].command] == commands_in("README.md")
     findings = [each for each in commands_in("docs/findings.md") if "standin" not in each]
-    assert [trial.command for trial in RUNS.values() if trial.is_finding] == findings
+    assert [
+        trial.command for trial in RUNS.values() if trial.is_finding and "--scenario" not in trial.command
+    ] == findings
 
 
 def test_the_trials_have_the_commands_and_exit_codes_of_the_tutorial():

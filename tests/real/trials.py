@@ -156,6 +156,7 @@ def several_epochs(results):
     return results.details_of("epochs").get("epochs", 0) < 2 and (FAILED, "valid, but in one epoch")
 
 
+_EXAMPLES = shlex.quote(str(ROOT / "examples"))
 _IN_DOCKER = "--cluster docker --seed 1"
 _PROMISES = "audit-log,old-snapshots,replicas"  # the workloads ledger, time-travel and replicas
 _RAW = (
@@ -202,7 +203,7 @@ TRIALS = {
         needs=(local_engine,),
     ),
     "topology": Run(
-        f"quorumquake run bank --cluster docker --topology {shlex.quote(str(ROOT / 'examples' / 'topology.yaml'))} "
+        f"quorumquake run bank --cluster docker --topology {_EXAMPLES}/topology.yaml "
         "--deep --nemesis deep,zone-loss --time-limit 5m --seed 87",
         needs=(local_engine,),
     ),
@@ -266,11 +267,10 @@ TRIALS = {
         is_finding=True,
     ),
     "read-panic": Run(
-        "quorumquake run weak-reads --cluster docker --deep --pd 1 --nemesis slow-threads,settings,damage,clock "
-        "--change-feed --small-limits raft-cache,manifests,single-changes --seed 1 --time-limit 90",
+        f"quorumquake run --scenario {_EXAMPLES}/follower-read-panic.toml",
         ExitCode.ANOMALY,
         "server-crash",
-        (disks,),
+        (local_engine,),
         is_finding=True,
     ),
     "rust-denies": Run(
