@@ -107,6 +107,7 @@ def applied_settings(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
     left out.
     """
     values = {**spec, **_table(spec.get("docker"))}
+    values["topology"] = _table(values.get("topology")).get("file")  # the description has what became of it
     idle = _idle_options(spec)
     options = {name: values.get(option.field) for name, option in _OPTIONS.items() if name not in idle}
     unused = {"client"} if spec.get("target") else set()

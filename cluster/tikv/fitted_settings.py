@@ -24,7 +24,7 @@ MASTER_KEY: Final = b"0123456789abcdef" * 4 + b"\n"
 
 _EMPTY: Final = ("", [], {})
 _QUIET_LEVELS: Final = ("warn", "warning", "error", "dpanic", "panic", "fatal", "critical")
-_ADDRESS: Final = re.compile(r"[a-zA-Z][\w+.-]*://.*|(?:[\w.-]+|\[[\da-fA-F:]+\]):\d+")
+_ADDRESS: Final = re.compile(r"[a-zA-Z][\w+.-]*://.*|(?:(?!\d+:)[\w.-]+|\[[\da-fA-F:]+\]):\d+")  # not 03:00
 _OUTSIDE: Final = "a test cluster must not contact an outside service"
 
 # Takes a key, its value and all settings. Returns the value that the server gets; None removes the key.

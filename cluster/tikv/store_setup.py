@@ -22,7 +22,7 @@ from quorumquake.cluster.tikv.release_notices import bug_notices, limit_notices,
 from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.timers import timers_of
-from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, can_vary, draw_settings
+from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, UNPERSISTED_LIMIT, can_vary, draw_settings
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
@@ -49,6 +49,7 @@ class RunNeeds(NamedTuple):
         outages: a server will fail for minutes.
         lost_store: PD must replace the replicas of a store meanwhile.
         later_version: the tag of a later release that will get the same settings; empty without an upgrade.
+        only_new: no known bug may fail the run.
     """
 
     stale_reads: bool = False
@@ -60,6 +61,7 @@ class RunNeeds(NamedTuple):
     outages: bool = False
     lost_store: bool = False
     later_version: str = ""
+    only_new: bool = False
 
 
 class StoreSetup:
@@ -195,7 +197,7 @@ class StoreSetup:
 
     def release_warnings(self) -> list[str]:
         """Return sentences on the limits that this version ignores, and on a known bug that the user's file allows."""
-        bugs = bug_notices(self.version, self._chosen) if self._options.files_of("tikv") else []
+        bugs = [] if self._avoids_bugs else bug_notices(self.version, self._chosen)
         return [*limit_notices(self.version, self._options.small_limits), *bugs]
 
     def _notes_on_lost_store(self) -> list[str]:
@@ -224,6 +226,11 @@ class StoreSetup:
         return value_at(self._chosen, key) is None
 
     @property
+    def _avoids_bugs(self) -> bool:
+        """Whether the harness turns off a default with a known bug: in the user's settings only on request."""
+        return not self._options.files_of("tikv") or (self._needs.only_new and self._lacks(UNPERSISTED_LIMIT))
+
+    @property
     def _additions(self) -> dict[str, dict[str, Any]]:
         """The settings that the run needs and the user's TiKV configuration lacks, grouped by the reason."""
         found: dict[str, dict[str, Any]] = {}
@@ -232,8 +239,10 @@ class StoreSetup:
             found["small snapshots would not be ingested as files"] = {_SMALLEST_INGESTED: "0KB"}
         if self._needs.lost_store:  # they depend on each other, so they also replace the user's values
             found["PD must replace a store's replicas within one outage"] = replacement_timers(self._chosen)
+        if self._avoids_bugs:
+            found |= settings_against_bugs(self.version) or settings_against_bugs(last)
         if not self._options.files_of("tikv"):
-            return found | (settings_against_bugs(self.version) or settings_against_bugs(last))
+            return found
         found |= for_open_files(self._chosen, self._find_limits)
         if not self._options.disks:  # such disks are as large as needed
             found |= for_free_space(self._chosen, self._options.kv, self._find_limits)

@@ -197,6 +197,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
         churn=CHURN in options.nemesis,
         raft_faults=RAFT in options.nemesis,
         outages=OUTAGE in options.nemesis,
+        only_new=options.only_new,
         later_version="".join(options.releases[1:]),
     )
 

@@ -177,7 +177,7 @@ def test_encryption_stays_on_with_a_test_key_and_no_secret_is_printed(set_up, ro
     ],
 )
 def test_a_key_that_names_an_outside_service_is_unset_and_not_quoted(tmp_path, role, text):
-    (file := tmp_path / "settings.toml").write_text(f"kept = '30s'\n{text}")
+    (file := tmp_path / "settings.toml").write_text(f"kept = ['03:00']\n{text}")
     setup = StoreSetup(docker_options({"pd-config" if role == "pd" else "kv-config": str(file)}), RunNeeds())
     assert "production" not in f"{setup.config(role)} {setup.notes()} {setup.describe()}"
     assert b"kept" in setup.config(role)

@@ -121,3 +121,11 @@ def test_the_file_of_a_user_keeps_that_setting_and_gets_a_warning(tmp_path, vers
     setup = setup_of(version, RunNeeds(seed=1) if has_bug else RunNeeds(), kv_config=str(file))
     assert settings(setup).get(UNPERSISTED) == value
     assert ["17868" in each for each in setup.notes()] == [True] * has_bug
+
+
+@pytest.mark.parametrize(("value", "expected", "note"), [(None, 0, "added"), (64, 64, "warning")])
+def test_only_new_turns_that_default_off_unless_the_user_has_chosen_a_value(tmp_path, value, expected, note):
+    (file := tmp_path / "tikv.toml").write_text("" if value is None else f"{UNPERSISTED} = {value}\n")
+    setup = setup_of("8.5.1", RunNeeds(only_new=True), kv_config=str(file))
+    assert settings(setup)[UNPERSISTED] == expected
+    assert [each.startswith(note) for each in setup.notes()] == [True]
