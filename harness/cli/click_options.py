@@ -1,10 +1,12 @@
-"""Turns rows of the table of options into options of click."""
+"""What all commands of click need: options from the rows of the table, and the module that does their work."""
 
 from __future__ import annotations
 
 import functools
+import importlib
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import click
@@ -58,3 +60,11 @@ def path_option(name: str, help_: str, group: Group = Group.GENERAL, metavar: st
     """Return a decorator that adds an option whose value is a ``Path``. TOML files have no key for such an option."""
     path = click.Path(path_type=Path)
     return click.option(name, cls=GroupedOption, heading=group, metavar=metavar, type=path, help=help_)
+
+
+def load(module: str) -> ModuleType:
+    """Import the module that carries out a command. This takes up to half a second, which ``--help`` does not need."""
+    return importlib.import_module(f"quorumquake.harness.{module}")
+
+
+CONFIG = path_option("--config", "TOML file with options.")

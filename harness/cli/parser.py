@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import importlib
 import os
 from dataclasses import replace
 from pathlib import Path
-from types import ModuleType
 from typing import Any, Final
 
 import click
 
 from quorumquake.harness.cli import show_version
-from quorumquake.harness.cli.click_options import path_option, takes
+from quorumquake.harness.cli.click_options import CONFIG, load, path_option, takes
+from quorumquake.harness.cli.cluster_parser import cluster
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand, RunCommand
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.command_options import (
@@ -50,7 +49,6 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 
 # The options of a run that `explore` takes; it varies the others, and some of these if they are not given.
 VARIED: Final = (*FIXED_IN_SIMULATION, "seed", "out")
-DEFAULT_NAME: Final = "default"  # the name of a kept cluster, unless the user gives one
 
 _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
 _DOCTOR_CLUSTER: Final = {
@@ -66,13 +64,7 @@ _REAL_CLUSTER: Final = {
         help="The cluster: in Docker, or running at pd://. [default: docker]",
     )
 }
-_CONFIG = path_option("--config", "TOML file with options.")
 _JUNIT = path_option("--junit", "Write the outcomes as JUnit XML.", Group.OUTPUT)
-
-
-def _load(module: str) -> ModuleType:
-    """Import the module that carries out a command. This takes up to half a second, which ``--help`` does not need."""
-    return importlib.import_module(f"quorumquake.harness.{module}")
 
 
 def _show_version(context: click.Context, parameter: click.Parameter, value: bool) -> None:
@@ -110,7 +102,7 @@ def cli() -> None:
 @cli.command(cls=RunCommand)
 @click.argument("workload", required=False)
 @takes(RUN, SERVERS, OUTPUT)
-@_CONFIG
+@CONFIG
 @click.option(
     "--dry-run", cls=GroupedOption, heading=Group.OUTPUT, is_flag=True, help="Print the fault schedule and stop."
 )
@@ -141,7 +133,7 @@ def run(**given: Any) -> ExitCode:
       quorumquake run append --cluster docker --time-limit 5m
       quorumquake run register --cluster pd://HOST:2379 --concurrency 20
     """  # noqa: D301 (click does not wrap the lines after the backspace)
-    return _load("cli.commands").run(**given)
+    return load("cli.commands").run(**given)
 
 
 @cli.command(cls=GroupedCommand)
@@ -169,14 +161,14 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     """
     cluster = typed.pop("cluster", None)
     if folder := typed.get("resume"):
-        cluster = _load("campaigns.tally").cluster_to_continue(Path(folder), cluster)
+        cluster = load("campaigns.tally").cluster_to_continue(Path(folder), cluster)
     if cluster == NEW_IN_DOCKER:
-        return _load("campaigns.rounds.command").explore_in_docker(workload, typed, junit)
+        return load("campaigns.rounds.command").explore_in_docker(workload, typed, junit)
     if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus") if name in typed]:
         raise UsageError(f"--{idle[0]} needs {DOCKER}")
     if workload is None and not folder:
         raise UsageError(f"name a WORKLOAD, or search a real TiKV with {DOCKER}")
-    return _load("campaigns.simulated.command").explore(workload, typed, junit)
+    return load("campaigns.simulated.command").explore(workload, typed, junit)
 
 
 @cli.command(cls=GroupedCommand)
@@ -208,7 +200,7 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
     Draws transactions over the calls of client-go, holds or loses single requests, and shrinks each program that breaks
     a promise. With FILE, the program.json of a finding, it repeats that program ten times.
     """
-    return _load("campaigns.fuzz.command").fuzz(file, typed, junit)
+    return load("campaigns.fuzz.command").fuzz(file, typed, junit)
 
 
 @cli.command("test-driver", cls=GroupedCommand)
@@ -230,7 +222,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
     Tries each capability that the driver claims, without faults, and only on keys below qq/driver/. For each broken
     rule it prints the request and the reply; the exit code is then 1.
     """
-    return _load("campaigns.driver_contract.command").try_driver(typed)
+    return load("campaigns.driver_contract.command").try_driver(typed)
 
 
 @cli.command()
@@ -253,7 +245,7 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
 
     FILE is a TOML file with workloads, faults, versions, seeds, limits and a budget; see 'Gate files' in the manual.
     """
-    return _load("campaigns.gate").run_gate(file, typed, junit)
+    return load("campaigns.gate").run_gate(file, typed, junit)
 
 
 @cli.command("past-bugs")
@@ -266,7 +258,7 @@ def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None)
     Runs a scenario for each bug on a new cluster in Docker, which takes about a minute each. A NAME such as tikv-13353
     chooses one bug by its issue.
     """
-    return _load("campaigns.past_bugs").past_bugs(names, typed, junit)
+    return load("campaigns.past_bugs").past_bugs(names, typed, junit)
 
 
 @cli.command()
@@ -281,7 +273,7 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
     A is the old release and B the new one: a run folder each, or a folder that contains run folders. The exit code is 1
     if B is worse.
     """
-    return _load("campaigns.compare").compare(a, b, typed, out, upgrade)
+    return load("campaigns.compare").compare(a, b, typed, out, upgrade)
 
 
 @cli.command(cls=GroupedCommand)
@@ -305,7 +297,7 @@ def guarantees(typed: dict[str, Any]) -> ExitCode:
 
     A cluster at a URL has no faults by default. A promise that speaks of a fault is then not tested.
     """
-    return _load("campaigns.guarantees").guarantees(typed)
+    return load("campaigns.guarantees").guarantees(typed)
 
 
 @cli.command()
@@ -318,7 +310,7 @@ def isolation(url: str, typed: dict[str, Any]) -> ExitCode:
     quorumquake_kv and quorumquake_predicates, which it creates. The exit code is 1 if a level gives less than it
     promises.
     """
-    return _load("campaigns.isolation").survey_levels(url, typed)
+    return load("campaigns.isolation").survey_levels(url, typed)
 
 
 @cli.command()
@@ -330,7 +322,7 @@ def check(**given: Any) -> ExitCode:
     Takes run folders, and files from this harness, Jepsen (EDN), Porcupine or a spreadsheet (CSV), also compressed
     (.gz). Each gets a verdict. The exit code is that of the worst.
     """
-    return _load("cli.history_commands").check(**given)
+    return load("cli.history_commands").check(**given)
 
 
 @cli.command()
@@ -342,7 +334,7 @@ def convert(**options: Any) -> ExitCode:
 
     The suffix of FILE chooses the format: .jsonl or .edn, also .gz. "-" is standard output.
     """
-    return _load("cli.history_commands").convert(**options)
+    return load("cli.history_commands").convert(**options)
 
 
 @cli.command()
@@ -353,7 +345,7 @@ def report(**options: Any) -> ExitCode:
 
     It also takes the folder of explore or fuzz. Any other folder that contains run folders gets an index of them.
     """
-    return _load("cli.commands").report(**options)
+    return load("cli.commands").report(**options)
 
 
 @cli.command()
@@ -369,7 +361,7 @@ def report(**options: Any) -> ExitCode:
 )
 def replay(**options: Any) -> ExitCode:
     """Repeat a run and compare the histories."""
-    return _load("cli.commands").replay(**options)
+    return load("cli.commands").replay(**options)
 
 
 @cli.command()
@@ -380,7 +372,7 @@ def known(**options: Any) -> ExitCode:
     Prints an entry for each anomaly. Add the link to the bug report and the date until which you accept it. RUN may
     also be the folder of explore or fuzz.
     """
-    return _load("cli.commands").known(**options)
+    return load("cli.commands").known(**options)
 
 
 @cli.command(cls=GroupedCommand)
@@ -398,7 +390,7 @@ def shrink(**given: Any) -> ExitCode:
     A simulated run loses as many faults, operations and clients as possible. A run on a real TiKV is repeated on new
     clusters in Docker, with fewer kinds of faults and simpler options; the result says how often that scenario failed.
     """
-    return _load("cli.commands").shrink(**given)
+    return load("cli.commands").shrink(**given)
 
 
 @cli.command("bug-report")
@@ -411,7 +403,7 @@ def bug_report(**given: Any) -> ExitCode:
     Writes a text in Markdown and an archive, both without private keys and passwords. It sends nothing. RUN may also be
     the folder of explore or fuzz; each of its anomalies then gets a report.
     """
-    return _load("cli.bug_report").write_bug_report(**given)
+    return load("cli.bug_report").write_bug_report(**given)
 
 
 @cli.command()
@@ -424,7 +416,7 @@ def selftest(bugs: tuple[str, ...], typed: dict[str, Any], scenarios: Path | Non
 
     BUGS are names from `quorumquake list bugs`; without a name, all of them are tested.
     """
-    return _load("campaigns.selftest").selftest(bugs, typed.get("format"), scenarios, table)
+    return load("campaigns.selftest").selftest(bugs, typed.get("format"), scenarios, table)
 
 
 @cli.command()
@@ -437,7 +429,7 @@ def soak(runs: int, tally: Path | None, typed: dict[str, Any]) -> ExitCode:
     Runs all workloads but http and placement with all faults and modes, each time with other options. The cluster has
     no bug, so no run may have an anomaly.
     """
-    return _load("campaigns.soak").soak(runs, tally, typed.get("format"))
+    return load("campaigns.soak").soak(runs, tally, typed.get("format"))
 
 
 @cli.command("list")
@@ -452,7 +444,7 @@ def list_(**options: Any) -> ExitCode:
 
     `quorumquake list faults` and `quorumquake list nemeses` both print the names that --nemesis takes.
     """
-    return _load("cli.commands").list_(**options)
+    return load("cli.commands").list_(**options)
 
 
 @cli.group()
@@ -467,7 +459,7 @@ def new_workload(name: str) -> ExitCode:
 
     NAME names the workload, such as ticket-sales.
     """
-    click.echo(_load("cli.new").new_workload(name, Path.cwd()))
+    click.echo(load("cli.new").new_workload(name, Path.cwd()))
     return ExitCode.VALID
 
 
@@ -479,14 +471,14 @@ def new_k8s(namespace: str, typed: dict[str, Any]) -> ExitCode:
 
     The YAML file goes to this folder, and grants only the rights for the chosen faults.
     """
-    click.echo(_load("cli.new").new_k8s(namespace, typed.get("nemesis"), Path.cwd()))
+    click.echo(load("cli.new").new_k8s(namespace, typed.get("nemesis"), Path.cwd()))
     return ExitCode.VALID
 
 
 @new.command("examples")
 def new_examples() -> ExitCode:
     """Copy the manual's examples to examples/ in this folder."""
-    click.echo(_load("cli.new").new_examples(Path.cwd()))
+    click.echo(load("cli.new").new_examples(Path.cwd()))
     return ExitCode.VALID
 
 
@@ -498,7 +490,7 @@ def doctor(**options: Any) -> ExitCode:
     With --cluster it also connects to that cluster, and reads one key. With --hosts it examines those nodes instead of
     this machine. --kv-image and --version name the image whose need of memory it counts.
     """
-    return _load("cli.doctor").doctor(**options)
+    return load("cli.doctor").doctor(**options)
 
 
 @cli.command()
@@ -508,79 +500,10 @@ def doctor(**options: Any) -> ExitCode:
 @takes({name: RUN[name] for name in ("cacert", "cert", "key")})
 def hosts(**options: Any) -> ExitCode:
     """Print a draft of the file for --hosts from a running cluster."""
-    return _load("cli.hosts_commands").draft(**options)
+    return load("cli.hosts_commands").draft(**options)
 
 
-@cli.group()
-def cluster() -> None:
-    """Manage clusters in Docker that outlive a run."""
-
-
-@cluster.command()
-@click.option("--name", metavar="NAME", default=DEFAULT_NAME, show_default=True, help="Name of the cluster.")
-@takes(SERVERS)
-@_CONFIG
-def up(**options: Any) -> ExitCode:
-    """Start a cluster, and print the value of --cluster for it."""
-    return _load("cli.cluster_commands").up(**options)
-
-
-@cluster.command()
-@click.argument("run", type=click.Path(path_type=Path))
-@click.option("--name", metavar="NAME", default="restored", show_default=True, help="Name of the cluster.")
-@takes({name: SERVERS[name] for name in ("pd-image", "kv-image", "subnet", "debug-info")})
-def restore(**options: Any) -> ExitCode:
-    """Start a cluster from the data of an invalid run.
-
-    The cluster gets a copy, so RUN stays as it is. If the run had other images or another subnet than the defaults,
-    give them again.
-    """
-    return _load("cli.cluster_commands").restore(**options)
-
-
-@cluster.command()
-@click.argument("name", metavar="[NAME]", default="")
-@takes(OUTPUT)
-def status(**options: Any) -> ExitCode:
-    """List clusters with their nodes and the faults in force."""
-    return _load("cli.cluster_commands").status(**options)
-
-
-@cluster.command()
-@click.argument("target", metavar="[NAME|RUN]", default=DEFAULT_NAME)
-@takes(HOSTS)
-def heal(target: str, typed: dict[str, Any]) -> ExitCode:
-    """Remove all faults from a cluster.
-
-    Name a kept cluster or one of its runs, or give --hosts to heal the nodes of a hosts file.
-    """
-    if not typed.get("hosts"):
-        return _load("cli.cluster_commands").heal(target)
-    if target != DEFAULT_NAME:
-        raise UsageError(f"--hosts does not go together with {target}: the file says which nodes to heal")
-    return _load("cli.hosts_commands").heal(Path(typed["hosts"]))
-
-
-@cluster.command()
-@click.argument("name", default=DEFAULT_NAME)
-@click.option("--out", metavar="DIR", default="logs", show_default=True, help="Folder for the files.")
-def logs(**options: Any) -> ExitCode:
-    """Write the log of each node to a folder."""
-    return _load("cli.cluster_commands").logs(**options)
-
-
-@cluster.command()
-@click.argument("name", default=DEFAULT_NAME)
-def down(**options: Any) -> ExitCode:
-    """Remove a cluster."""
-    return _load("cli.cluster_commands").down(**options)
-
-
-@cluster.command()
-@click.option("--all", "everything", is_flag=True, help="Also remove clusters that `up` has started.")
-def clean(**options: Any) -> ExitCode:
-    """Remove what crashed runs left behind, and unused derived images."""
-    return _load("cli.cluster_commands").clean(**options)
+cli.add_command(cluster)
 
 
 def invoke(arguments: list[str]) -> ExitCode:

@@ -1,0 +1,86 @@
+"""Parses the commands of ``quorumquake cluster``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from quorumquake.harness.cli.click_options import CONFIG, load, takes
+from quorumquake.harness.config.options import HOSTS, OUTPUT, SERVERS
+from quorumquake.harness.core.errors import ExitCode, UsageError
+
+DEFAULT_NAME: Final = "default"  # the name of a kept cluster, unless the user gives one
+
+
+@click.group()
+def cluster() -> None:
+    """Manage clusters in Docker that outlive a run."""
+
+
+@cluster.command()
+@click.option("--name", metavar="NAME", default=DEFAULT_NAME, show_default=True, help="Name of the cluster.")
+@takes(SERVERS)
+@CONFIG
+def up(**options: Any) -> ExitCode:
+    """Start a cluster, and print the value of --cluster for it."""
+    return load("cli.cluster_commands").up(**options)
+
+
+@cluster.command()
+@click.argument("run", type=click.Path(path_type=Path))
+@click.option("--name", metavar="NAME", default="restored", show_default=True, help="Name of the cluster.")
+@takes({name: SERVERS[name] for name in ("pd-image", "kv-image", "subnet", "debug-info")})
+def restore(**options: Any) -> ExitCode:
+    """Start a cluster from the data of an invalid run.
+
+    The cluster gets a copy, so RUN stays as it is. If the run had other images or another subnet than the defaults,
+    give them again.
+    """
+    return load("cli.cluster_commands").restore(**options)
+
+
+@cluster.command()
+@click.argument("name", metavar="[NAME]", default="")
+@takes(OUTPUT)
+def status(**options: Any) -> ExitCode:
+    """List clusters with their nodes and the faults in force."""
+    return load("cli.cluster_commands").status(**options)
+
+
+@cluster.command()
+@click.argument("target", metavar="[NAME|RUN]", default=DEFAULT_NAME)
+@takes(HOSTS)
+def heal(target: str, typed: dict[str, Any]) -> ExitCode:
+    """Remove all faults from a cluster.
+
+    Name a kept cluster or one of its runs, or give --hosts to heal the nodes of a hosts file.
+    """
+    if not typed.get("hosts"):
+        return load("cli.cluster_commands").heal(target)
+    if target != DEFAULT_NAME:
+        raise UsageError(f"--hosts does not go together with {target}: the file says which nodes to heal")
+    return load("cli.hosts_commands").heal(Path(typed["hosts"]))
+
+
+@cluster.command()
+@click.argument("name", default=DEFAULT_NAME)
+@click.option("--out", metavar="DIR", default="logs", show_default=True, help="Folder for the files.")
+def logs(**options: Any) -> ExitCode:
+    """Write the log of each node to a folder."""
+    return load("cli.cluster_commands").logs(**options)
+
+
+@cluster.command()
+@click.argument("name", default=DEFAULT_NAME)
+def down(**options: Any) -> ExitCode:
+    """Remove a cluster."""
+    return load("cli.cluster_commands").down(**options)
+
+
+@cluster.command()
+@click.option("--all", "everything", is_flag=True, help="Also remove clusters that `up` has started.")
+def clean(**options: Any) -> ExitCode:
+    """Remove what crashed runs left behind, and unused derived images."""
+    return load("cli.cluster_commands").clean(**options)
