@@ -22,7 +22,10 @@ _BETWEEN: Final = re.compile(r"[\s+;&|/]+")
 
 
 def require_nemeses(words: Iterable[str], sets: Collection[str], own: Iterable[str] = ()) -> None:
-    """Raise a UsageError for the first word that is no nemesis, set or ``own`` fault, with or without a minus."""
+    """Raise a UsageError for the first word that is no nemesis, set or ``own`` fault, with or without a minus.
+
+    ``own`` has the faults of a hosts file, or those that a user's program has registered.
+    """
     known = {name: name for name in (*(row.name for row in TABLE), *sets, *own)}
     for word in words:
         if word.removeprefix(MINUS) not in known:

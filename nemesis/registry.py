@@ -173,7 +173,7 @@ class NemesisOption(NamedTuple):
         base = DEEP if DEEP in names else ALL if ALL in names else ""
         named = tuple(name for name in names if name not in SETS and not name.startswith(MINUS))
         removed = tuple(name.removeprefix(MINUS) for name in names if name.startswith(MINUS))
-        require_nemeses([name for name in names if not is_own(name.removeprefix(MINUS))], SETS)
+        require_nemeses([name for name in names if not is_own(name.removeprefix(MINUS))], SETS, NEMESES)
         for name in removed:
             if name in SETS:
                 raise UsageError(f"--nemesis takes away only single faults, and {name} is a set: omit -{name}")

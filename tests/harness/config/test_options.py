@@ -19,6 +19,7 @@ from quorumquake.harness.run.plan import make_spec, spec_of
 from tests.support.properties import examples
 
 NAMES = st.text("abcdefgh-/._ '\"$", min_size=1, max_size=12).filter(lambda text: text[0] != "-")
+TAGS = st.from_regex(r"[a-h0-9_][a-h0-9_.-]{0,11}", fullmatch=True)
 COMMON = {
     "nemesis_interval": st.integers(1, 10**7).map(lambda ms: f"{ms}ms"),
     "time_limit": st.floats(0.01, 30 * 86_400).map(lambda seconds: round(seconds, 3)),
@@ -29,7 +30,7 @@ COMMON = {
 }
 SIM = {"nodes": st.integers(3, 50), "bug": st.sampled_from([None, "unsynced-log", "tso-fallback"])}
 REAL = {"readback": st.floats(0, 1), "client_anomalies": st.sampled_from(["unknown", "fail", "ignore"])}
-DOCKER = {"pd": st.integers(1, 9), "kv": st.integers(1, 50), "kv_image": NAMES, "version": NAMES}
+DOCKER = {"pd": st.integers(1, 9), "kv": st.integers(1, 50), "kv_image": NAMES, "version": TAGS}
 GIVEN = st.one_of(
     st.fixed_dictionaries({"nemesis": st.sampled_from(["none", "kill", "kill,clock"])}, optional=COMMON | SIM),
     st.fixed_dictionaries(
