@@ -61,6 +61,7 @@ nav:
       - how-to/write-a-driver.md
   - Test a release:
       - how-to/docker.md
+      - how-to/topology.md
       - how-to/docker-desktop.md
       - how-to/ci.md
       - how-to/releases.md
@@ -98,6 +99,7 @@ nav:
       - reference/gate-file.md
       - reference/hosts-file.md
       - reference/scenarios.md
+      - reference/topology.md
       - reference/server-settings.md
       - reference/limits.md
       - reference/report.md
