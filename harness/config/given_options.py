@@ -30,7 +30,7 @@ from quorumquake.harness.core.replaced import warn_replaced
 
 DEFAULT_KEYSPACE: Final = "DEFAULT"  # PD always has it
 RESERVED_ADDRESSES: Final = 8  # of a subnet: its own, the host's, broadcast, and some for stores that join later
-_YAML: Final = re.compile(r"\A(?:[ \t]*(?:#.*)?\r?\n)*(?:---|[\w.-]+:(?:\s|\Z))")  # the first line with content
+_YAML: Final = re.compile(r"\A(?:[ \t]*(?:#[^\r\n]*)?\r?\n)*(?:---|[\w.-]+:(?:\s|\Z))")  # after the comments
 
 
 def read_options(

@@ -279,8 +279,9 @@ def test_zones_are_the_values_of_the_location_label_zone(file):
     ("text", "hint"), [(TIUP.read_text(), "--topology.*conf/pd.toml"), ("no", "not valid TOML")], ids="yt"
 )
 def test_a_file_of_settings_must_be_toml(file, option, text, hint):
-    with pytest.raises(UsageError, match=hint):
-        plan(**{option: file(text)})
+    for comments in ("", "# from Windows\r\n" * 100):
+        with pytest.raises(UsageError, match=hint):
+            plan(**{option: file(comments + text)})
 
 
 @pytest.mark.parametrize(
