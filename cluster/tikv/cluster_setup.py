@@ -23,11 +23,13 @@ class ClusterSetup(StoreSetup):
     """Its methods for a role know only the settings that all its servers share. The others answer for every server."""
 
     def of_node(self, node: str) -> StoreSetup:
-        """Return the setup of one server."""
-        options, role = self._options, "pd" if node.startswith("pd") else "tikv"
-        if options.topology and (own := self._own_settings().get(node)):
-            whole = {role: laid_over(getattr(options.topology, role), own)}
-            options = dataclasses.replace(options, topology=msgspec.structs.replace(options.topology, **whole))
+        """Return a setup whose methods for the role of this server hold for it."""
+        topology, own = self._options.topology, self._own_settings().get(node)
+        if not topology or not own:
+            return self
+        role = "pd" if node.startswith("pd") else "tikv"
+        whole = msgspec.structs.replace(topology, **{role: laid_over(getattr(topology, role), own)})
+        options = dataclasses.replace(self._options, topology=whole)
         setup = StoreSetup(options, self._needs, self._find_limits)
         setup.version = self.version
         return setup

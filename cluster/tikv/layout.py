@@ -32,6 +32,7 @@ FOLDER: Final = "/quorumquake"  # the files of a server
 CONFIG: Final = f"{FOLDER}/config.toml"
 DATA: Final = f"{FOLDER}/data"
 PROGRAMS: Final[Mapping[str, str]] = {"pd": "/pd-server", "tikv": "/tikv-server"}
+MAX_REPLICAS: Final = "replication.max-replicas"  # a setting of PD
 
 _OPTION_OF_LAYER: Final = {"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"}
 _FIRST_HOST: Final = 2  # after the addresses of the network and of the host
@@ -159,14 +160,15 @@ def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
     With a topology, the user's file lies over its settings. Raises like ``config_of``.
     """
     name = options.pd_config if role == "pd" else options.kv_config
-    is_read = name or not options.topology
-    in_file = parse_toml(_plain_config(options, role).decode("utf-8-sig", "replace"), name) if is_read else {}
-    return laid_over(getattr(options.topology, role), in_file) if options.topology else in_file
+    below = getattr(options.topology, role) if options.topology else {}
+    if options.topology and not name:
+        return dict(below)
+    return laid_over(below, parse_toml(_plain_config(options, role).decode("utf-8-sig", "replace"), name))
 
 
 def replicas_of(options: DockerOptions) -> int:
     """Return the number of replicas of a region with which PD will start."""
-    replicas = options.replicas or value_at(plain_settings(options, "pd"), "replication.max-replicas")
+    replicas = options.replicas or value_at(plain_settings(options, "pd"), MAX_REPLICAS)
     return replicas if isinstance(replicas, int) else USUAL_REPLICAS
 
 

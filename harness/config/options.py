@@ -63,6 +63,7 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import SECOND
 
+MOST_MEMBERS: Final = 9  # of PD
 MOST_REPLICAS: Final = 9
 
 
@@ -76,7 +77,7 @@ class DockerOptions:
         "TiUP topology or TidbCluster manifest: the cluster gets its version, settings, replicas and labels.",
         off=None,
     )
-    pd: int = docker_option(3, whole_number(1, 9), "PD members of a cluster in Docker.")
+    pd: int = docker_option(3, whole_number(1, MOST_MEMBERS), "PD members of a cluster in Docker.")
     kv: int = docker_option(3, whole_number(1, 50), "TiKV stores of a cluster in Docker.")
     replicas: int | None = docker_option(
         None, whole_number(1, MOST_REPLICAS), "Replicas of each region. [default: as in --pd-config, else 3]", off=None

@@ -250,8 +250,9 @@ def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
     if names is None or any(name in SETS and name not in own for name in names):
         some = ",".join(own or ("partition", "kill", "pause"))
         raise UsageError(f"with --hosts, name each fault that you allow, such as --nemesis {some}")
-    require_nemeses([name for name in names if name not in NEMESES], SETS, own)
-    require_names("nemesis", [name for name in names if name not in NEMESES], [*own, *NEMESES])  # such as -NAME
+    others = [name for name in names if name not in NEMESES]
+    require_nemeses(others, SETS, own)
+    require_names("nemesis", others, [*own, *NEMESES])  # such as -NAME
     return tuple(OWN + name if name in own else name for name in names)
 
 

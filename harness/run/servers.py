@@ -8,7 +8,7 @@ from typing import Any
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
-from quorumquake.cluster.tikv.layout import plain_settings, replicas_of
+from quorumquake.cluster.tikv.layout import MAX_REPLICAS, plain_settings, replicas_of
 from quorumquake.cluster.tikv.machine_share import Machine
 from quorumquake.cluster.tikv.settings import value_at
 from quorumquake.cluster.tikv.store_labels import (
@@ -19,7 +19,7 @@ from quorumquake.cluster.tikv.store_labels import (
     zones_of,
 )
 from quorumquake.cluster.tikv.store_setup import RunNeeds
-from quorumquake.cluster.tikv.topology.resize import MAX_REPLICAS, resize
+from quorumquake.cluster.tikv.topology.resize import resize
 from quorumquake.harness.config.deployment import Deployment, Labels
 from quorumquake.harness.config.given_options import cluster_in, docker_options, read_settings, run_fields
 from quorumquake.harness.config.image_names import TAG

@@ -62,11 +62,7 @@ async def ensure_images(engine: Engine, images: Sequence[str], advice: str) -> N
 
 async def has_image(engine: Engine, image: str) -> bool:
     """Return whether the engine has this image without a pull."""
-    try:
-        await engine.call(engine.api.inspect_image, image)
-    except docker.errors.NotFound:
-        return False
-    return True
+    return await engine.call(_exists, engine, image)
 
 
 async def _pull(engine: Engine, image: str) -> str:

@@ -6,23 +6,21 @@ Each step leaves a deployment that fits as it is. So a stored one gives the same
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
+from quorumquake.cluster.tikv.layout import MAX_REPLICAS
 from quorumquake.cluster.tikv.locations import distance, domain_of, location_of
 from quorumquake.cluster.tikv.machine_share import Machine, Share, shrunk
 from quorumquake.cluster.tikv.settings import as_lines, each_setting, laid_over, table_with, value_at
 from quorumquake.cluster.tikv.store_labels import labels_beside, location_keys
 from quorumquake.harness.config.deployment import Deployment, Server
 from quorumquake.harness.config.image_names import TAG
-from quorumquake.harness.config.options import SERVERS
+from quorumquake.harness.config.options import MOST_MEMBERS, SERVERS
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import count, printable
-
-MAX_REPLICAS: Final = "replication.max-replicas"
-_MOST_MEMBERS: Final = 9
 
 
 class Resized(NamedTuple):
@@ -151,10 +149,10 @@ def _farthest_apart(stores: list[Server], wanted: int, keys: list[str], level: s
 
 def _with_members(deployment: Deployment, asked: int | None) -> Deployment:
     own = deployment.members
-    wanted = asked or min(len(own), _MOST_MEMBERS)
+    wanted = asked or min(len(own), MOST_MEMBERS)
     if wanted == len(own):
         return deployment
-    why = "--pd wins" if asked else f"a run has at most {_MOST_MEMBERS} members of PD"
+    why = "--pd wins" if asked else f"a run has at most {MOST_MEMBERS} members of PD"
     members = [*own, *[Server()] * wanted][:wanted]
     return _changed(deployment, why, f"{count(wanted, 'member')} of PD instead of {len(own):,}", members=members)
 

@@ -110,17 +110,18 @@ def draw_limits(stream: Stream, given: Mapping[str, Any], parent: Recipe | None 
     drawn = sorted(stream.sample(LIMIT_NAMES, stream.choice(_LIMITS_AT_ONCE)))
     if parent and not stream.chance(1, _CHANGED_ONE_IN):
         drawn = (parent.options.get(SMALL_LIMITS) or "").split(",")  # a round of the corpus may be of another release
-    ignored = ignored_limits(_version(given))
+    ignored = ignored_limits(version_in(given))
     names = ",".join(name for name in drawn if name not in ignored)
     return {SMALL_LIMITS: names} if names else {}
 
 
 def too_new_modes(given: Mapping[str, Any]) -> list[str]:
     """Return the ways to commit and to read that the searched release of TiKV lacks."""
-    return [mode for mode, since in MODES_SINCE.items() if is_older(_version(given), since)]
+    return [mode for mode, since in MODES_SINCE.items() if is_older(version_in(given), since)]
 
 
-def _version(given: Mapping[str, Any]) -> str:
+def version_in(given: Mapping[str, Any]) -> str:
+    """Return the searched release: the given one, or else the default."""
     return given.get("version", SERVERS["version"].default)
 
 
@@ -174,7 +175,7 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
 
 
 def _lacks_keyspaces(given: Mapping[str, Any]) -> bool:
-    return is_older(_version(given), KEYSPACES_SINCE)
+    return is_older(version_in(given), KEYSPACES_SINCE)
 
 
 def draw_values(stream: Stream, choices: Choices, inherited: Mapping[str, Any]) -> dict[str, Any]:

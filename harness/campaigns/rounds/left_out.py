@@ -8,11 +8,16 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from quorumquake.checkers.shipped.feed_panics import FEED_PANICS
-from quorumquake.harness.campaigns.rounds.choices import API_VERSION, SMALL_LIMITS, WEAK_READS, beyond_driver
+from quorumquake.harness.campaigns.rounds.choices import (
+    API_VERSION,
+    SMALL_LIMITS,
+    WEAK_READS,
+    beyond_driver,
+    version_in,
+)
 from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, RoundsTally
 from quorumquake.harness.config.given_options import api_version_in_files
 from quorumquake.harness.config.option_types import MIXED
-from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.shipped import Trials, shipped_findings
 from quorumquake.reports.rounds import LeftOut
 
@@ -107,7 +112,7 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
     ``version`` is the one that TiKV reports; by default its tag counts.
     """
     given = tally.given | ({API_VERSION: 2} if api_version_in_files(tally.given) == 2 else {})
-    version = version or given.get("version", SERVERS["version"].default)
+    version = version or version_in(given)
     tally.left_out = []
     warnings = []
     avoided: list[Trigger] = []
