@@ -9,6 +9,7 @@ validation:
   absolute_links: warn
   unrecognized_links: warn
   anchors: warn
+not_in_nav: /findings/*.md # the table in findings.md lists these pages
 
 theme:
   name: material
@@ -60,11 +61,12 @@ nav:
       - how-to/client-rust.md
       - how-to/write-a-driver.md
   - Test a release:
+      - how-to/ci.md
       - how-to/docker.md
       - how-to/topology.md
       - how-to/docker-desktop.md
-      - how-to/ci.md
       - how-to/releases.md
+      - how-to/rolling-upgrade.md
       - how-to/known.md
       - how-to/broken-rules.md
   - Test your cluster:
@@ -78,9 +80,11 @@ nav:
       - how-to/past-bugs.md
       - how-to/change-feed.md
       - how-to/fuzz.md
+      - how-to/lockstep.md
       - how-to/long-runs.md
       - how-to/zones.md
       - how-to/explore.md
+      - how-to/more-machines.md
   - Reference:
       - reference/glossary.md
       - reference/options.md
@@ -99,12 +103,15 @@ nav:
       - reference/gate-file.md
       - reference/hosts-file.md
       - reference/scenarios.md
+      - reference/docker.md
       - reference/topology.md
       - reference/server-settings.md
       - reference/limits.md
       - reference/report.md
       - reference/run-folder.md
       - reference/searches.md
+      - reference/programs.md
+      - reference/request-programs.md
       - reference/request-trace.md
       - reference/message-record.md
       - reference/rules.md
@@ -112,6 +119,7 @@ nav:
       - reference/reach.md
       - reference/performance.md
       - compatibility.md
+      - upgrading.md
   - Python: # the hook adds a page for each row of "All names"
       - reference/python.md
   - Explanation:
@@ -128,6 +136,8 @@ nav:
       - how-to/databases.md
       - how-to/services.md
       - how-to/own-tests.md
+      - reference/sql.md
+      - reference/mapping.md
       - reference/history-formats.md
   - Development:
       - repository/ARCHITECTURE.md

@@ -27,7 +27,8 @@ import bench_registers
 import bench_transactions
 import msgspec
 
-from quorumquake.harness.check.memory_estimate import REPORT, need_of_file, need_of_run
+from quorumquake.harness.check.file_memory import need_of_file
+from quorumquake.harness.check.memory_estimate import REPORT, need_of_run
 from quorumquake.harness.history.run_folder import COLUMNS, HISTORY
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.memory import MB

@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 
 from peer_histories import PROCESSES, File, provide
 
-from quorumquake.harness.history.importers.native_build import reader_program
+from quorumquake.harness.history.native_build import reader_program
 
 CHECK: Final = (sys.executable, "-m", "quorumquake", "check")
 WITHOUT_GO: Final = """

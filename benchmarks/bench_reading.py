@@ -30,7 +30,7 @@ from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history import reader
 from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.importers.native_build import reader_program
+from quorumquake.harness.history.native_build import reader_program
 
 CLIENTS = 32
 PYTHON = "python"

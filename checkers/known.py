@@ -46,7 +46,7 @@ class _Matches:
         self._of_shipped: dict[Recognition, list[Anomaly]] = {}
 
     def add(self, anomaly: Anomaly) -> bool:
-        """Count an anomaly for all that it matches; return whether it is accepted."""
+        """Count an anomaly for each known bug that it matches. Return whether the anomaly is accepted."""
         is_covered = False
         for entry, described in self._of_entries:
             if entry.describes(anomaly.name, anomaly.explanation):

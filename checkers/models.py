@@ -107,7 +107,7 @@ def stronger(model: str) -> list[str]:
 
 
 def is_below(model: str, asked: Collection[str]) -> bool:
-    """Whether this is a requested model, or a weaker one."""
+    """Return whether ``model`` is among the models in ``asked``, or weaker than one of them."""
     return any(above in asked for above in stronger(model))
 
 

@@ -30,7 +30,7 @@ def judgeable(models: Sequence[str]) -> tuple[str, ...]:
 
 
 class Untimed:
-    """Runs another checker, and takes back what it found by real time alone."""
+    """Runs another checker, and withdraws the anomalies that depend on real time."""
 
     def __init__(self, checker: Checker, models: Sequence[str]) -> None:
         """Wrap ``checker``, which decides the consistency models named in ``models``."""

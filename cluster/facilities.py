@@ -25,7 +25,7 @@ if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none
 
 
 class Facilities(msgspec.Struct, frozen=True, kw_only=True):
-    """The optional parts of a cluster; by default it has none. ``routes`` and ``session`` are final after ``start``.
+    """The optional parts of a cluster; by default it has none. ``routes`` and ``recipe`` are final after ``start``.
 
     Attributes:
         meter: counts what the servers do.
@@ -33,7 +33,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         routes: ``SERVER=PROXY`` for each server that the clients reach through the proxy.
         names: name and address of each server whose name this machine does not know.
         name_at: returns the name of the node at ``HOST:PORT``.
-        session: how the clients use an SQL database.
+        recipe: how the clients connect, if they use no client library of TiKV.
         service: the service above the cluster, whose process faults treat as a client.
         upgrades: upgrades the nodes.
         hosts: limits the faults, if the nodes belong to the user.
@@ -56,7 +56,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     routes: Sequence[str] = ()
     names: tuple[tuple[str, str], ...] = ()
     name_at: Callable[[str], str] = str
-    session: Session | None = None
+    recipe: StoreRecipe | None = None
     service: ClientProcesses | None = None
     upgrades: Upgrades | None = None
     hosts: UserHosts | None = None
@@ -126,25 +126,16 @@ class RecordsMessages(Protocol):
         ...
 
 
-class Session(msgspec.Struct, frozen=True):
-    """How the clients of a run use an SQL database.
+class StoreRecipe(msgspec.Struct, frozen=True):
+    """How a client process opens the stores of a cluster that no client library of TiKV can reach.
 
     Attributes:
-        url: without the password.
-        server: product and version.
-        level: the isolation level.
-        compensates: the level permits lost updates, and the run makes up for it, as an application should. Writers
-            lock; a transaction that no row lock can protect gets a level that does.
-        reader: the URL for transactions that only read and may be behind; empty: there is none.
-        proxies: by URL, where to connect instead of each of its servers.
+        function: ``module:name`` of a function that takes ``settings``, and returns an ``OpenStore``.
+        settings: any JSON value.
     """
 
-    url: str
-    server: str
-    level: str
-    compensates: bool = False
-    reader: str = ""
-    proxies: dict[str, list[tuple[str, int]]] = {}
+    function: str
+    settings: Any
 
 
 class ClientProcesses(Protocol):

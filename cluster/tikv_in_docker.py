@@ -13,20 +13,16 @@ from typing import Any, Literal, TypeVar
 import msgspec
 
 from quorumquake.cluster.api import (
-    AIM_AT_CHANGES,
-    KEEP_OUTAGES,
     PLACE_REPLICAS,
     READ_WEAKLY,
     RELAY_RAFT,
-    REPLACE_NODES,
-    SET_FAILPOINTS,
     Capability,
     CombinedFaults,
     Node,
     OnStep,
     ignore_step,
 )
-from quorumquake.cluster.api.inside_stores import CHANGE_SETTINGS, DAMAGE_FILES, SLOW_THREADS
+from quorumquake.cluster.api.inside_stores import DAMAGE_FILES
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
@@ -49,7 +45,7 @@ from quorumquake.cluster.hosts.docker.objects import (
 )
 from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER, lock_cluster, own_identity
 from quorumquake.cluster.hosts.host import STOP_S, Host, MachineLimits
-from quorumquake.cluster.hosts.threads import ServerThreads, why_no_slow_threads
+from quorumquake.cluster.hosts.threads import ServerThreads
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.saved_docker import save_data
@@ -63,7 +59,7 @@ from quorumquake.cluster.tikv.handovers import Handovers
 from quorumquake.cluster.tikv.labelled import in_zones_of, wait_for_spread
 from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec
 from quorumquake.cluster.tikv.leases import why_no_drift
-from quorumquake.cluster.tikv.live_settings import StoreSettings, why_no_live_settings
+from quorumquake.cluster.tikv.live_settings import StoreSettings
 from quorumquake.cluster.tikv.membership import StoreMembership
 from quorumquake.cluster.tikv.outages import TikvOutages
 from quorumquake.cluster.tikv.raft_relay import RaftRelay
@@ -140,7 +136,7 @@ class DockerCluster(TikvCluster):
             self.disks = ServerDisks(
                 self.servers, lambda: {h.name: h.disk for h in self.hosts.values() if h.disk and h.network}
             )
-        self._threads = ServerThreads(self.servers)
+        self._threads = ServerThreads(self.servers, "" if shares_machine else locality.NEEDS_THIS_MACHINE.reason)
         if self.clocks:
             self.clocks.traceable = self._traceable
         self.delays = Delays(self.networks, self.reachable)
@@ -152,16 +148,27 @@ class DockerCluster(TikvCluster):
         self.keeps_drift = False
         self.set_up_for(RunNeeds())
         self._outages = TikvOutages(self, self._renew_member)
-        handovers = Handovers(self.api, self.servers.name_at)
-        own = (self.clocks, self.disks, self.failpoints, handovers, StoreMembership(self))
-        damaged = self.disks and DamagedStores(self, self.disks.of, self._logs.read, self._furnish)
-        inside = (self._threads, StoreSettings(self.servers), damaged)
         # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
-        self.faults = CombinedFaults(self.delays, *self.faults.parts, *own, *inside, self.relay, self._outages)
+        self.faults = CombinedFaults(self.delays, *self.faults.parts, *self._abilities())
         self.upgrades = NodeUpgrades(self, next_release, self._replace) if next_release else None
         self._lock: socket.socket | remote.RemoteLock | None = None
         self._runner: asyncio.Runner | None = None  # within ``postpone_stop``
         self._created = False  # whether this object created it: another cluster with the same name must not be removed
+
+    def _abilities(self) -> list[object]:
+        """Return the parts that add faults. A cluster that outlives its run has only those that ``heal`` can undo."""
+        handovers = Handovers(self.api, self.servers.name_at)
+        parts: list[object] = [self.clocks, self.disks, self.failpoints, handovers, StoreMembership(self)]
+        if self._origin != "for a run":
+            return parts
+        return [
+            *parts,
+            self._threads,
+            StoreSettings(self.servers, self.layout.options.version),
+            self.disks and DamagedStores(self, self.disks.of, self._logs.read, self._furnish),
+            self.relay,
+            self._outages,
+        ]
 
     def set_up_for(self, needs: RunNeeds) -> None:
         """Choose the configuration of new stores so that it meets the needs of a run."""
@@ -305,29 +312,21 @@ class DockerCluster(TikvCluster):
     def capabilities(self) -> Mapping[str, Capability]:
         """Return which faults and features this cluster supports, and the reason for each one that it lacks."""
         found = dict(super().capabilities()) | disk_capabilities(self._why_no_disks())
-        found[SET_FAILPOINTS] = Capability(available=True)  # only a running store can say more
-        found[AIM_AT_CHANGES] = Capability(available=True)
         if self._origin == "for a run":
-            found[KEEP_OUTAGES] = found[REPLACE_NODES] = Capability(available=True)
             found[RELAY_RAFT] = Capability(available=True) if self.shares_machine else locality.NEEDS_THIS_MACHINE
             if self._client == library.CLIENT_GO:
                 found[READ_WEAKLY] = Capability(available=True)
-            found |= {name: Capability(not reason, reason) for name, reason in self._why_not_inside_stores().items()}
+            found[DAMAGE_FILES] = Capability.unless(self._why_no_damage())
         if self.clocks and found["drift"].available and not self.keeps_drift and self._why_no_drift:
             found["drift"] = Capability(available=False, reason=self._why_no_drift)
         if reason := why_no_placement(self.layout, self.zoned and self.zoned.zones, exists=self._origin == "existing"):
             found[PLACE_REPLICAS] = Capability(available=False, reason=reason)
         return remote.possible_faults(self._engine, found) if self._remote else found
 
-    def _why_not_inside_stores(self) -> dict[str, str]:
-        options = self.layout.options
-        why_no_damage = why_irreplaceable(options) or self._why_no_disks()
-        is_plain = not self.zoned and not self.upgrades
-        return {
-            SLOW_THREADS: why_no_slow_threads() if self.shares_machine else locality.NEEDS_THIS_MACHINE.reason,
-            CHANGE_SETTINGS: why_no_live_settings(options.version),
-            DAMAGE_FILES: why_no_damage if is_plain else "damaged files do not go with zones or an upgrade",
-        }
+    def _why_no_damage(self) -> str:
+        if self.zoned or self.upgrades:
+            return "damaged files do not go with zones or an upgrade"
+        return why_irreplaceable(self.layout.options) or self._why_no_disks()
 
     def facilities(self) -> Facilities:
         """Return the cluster's optional parts: metrics reader, proxy, node upgrader and configuration messages."""

@@ -7,32 +7,17 @@ undone in the end, whatever fails or is cancelled in between.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Final
+from collections.abc import Coroutine, Sequence
+from typing import Any
 
 import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults
-from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 from quorumquake.harness.system.aio import all_of
-from quorumquake.nemesis.effects import (
-    CLOCKS,
-    DISKS,
-    Armed,
-    Effect,
-    Resource,
-    Severed,
-    Skewed,
-    Stepped,
-    is_dead,
-    label,
-    merge_evidence,
-    timeout_s,
-)
-from quorumquake.nemesis.reconcile import reconcile
-
-_OF_NODES: Final = ("process", *CLOCKS, *DISKS, "membership")  # the kinds of resources that belong to a node
+from quorumquake.nemesis.effects.base import Effect, Resource, merge_evidence, reconcile
+from quorumquake.nemesis.effects.clocks import CLOCKS, Skewed, Stepped, Strobe
+from quorumquake.nemesis.effects.processes import is_dead
 
 
 class ActiveFault(msgspec.Struct):
@@ -55,29 +40,22 @@ class ActiveFaults:
         self._faults = faults
         self._effects: list[tuple[int, Effect]] = []  # of all faults, each with the fault's id, in order of injection
         self._waiting: list[tuple[int, Effect]] = []  # the registered effects that are not in force yet
-        self._locks: dict[Resource | str, asyncio.Lock] = {}  # of nodes, and of resources that belong to no node
+        self._locks: dict[Resource | str, asyncio.Lock] = {}  # by ``Effect.lock_name``
         self._strobes: dict[str, Strobe] = {}
         self._strobe_errors: dict[Effect, str] = {}  # of strobes that have ended, while their effects are in force
         self._unverified: set[Resource] = set()  # processes and their clocks whose last change was not verified
 
     def down(self) -> dict[str, str]:
-        """The nodes whose process a fault holds down, each with ``paused`` or ``dead``.
-
-        A store that may panic at a failpoint counts as dead, because no other fault could rely on its process.
-        """
-        held: dict[str, list[Effect]] = {}
+        """Return the nodes whose process a fault holds down, each with ``paused`` or ``dead``."""
+        states: dict[str, str] = {}
         for _, effect in self._effects:
-            if effect.resource[0] == "process":
-                held.setdefault(effect.resource[1], []).append(effect)
-        armed = [node for _, each in self._effects if isinstance(each, Armed) and each.may_panic for node in each.nodes]
-        states = {node: "dead" if is_dead(effects) else "paused" for node, effects in held.items()}
-        return states | dict.fromkeys(armed, "dead")
+            states |= {node: state for node, state in effect.holds_down.items() if states.get(node) != "dead"}
+        return states
 
     def has_majority(self, nodes: Sequence[str]) -> bool:
         """Whether one of these nodes can exchange messages with more than half of them, itself included."""
         down = self.down()
-        cuts = [effect.cut for _, effect in self._effects if isinstance(effect, Severed)]
-        cut = {link for each in cuts for link in each.links}
+        cut = {link for _, effect in self._effects if effect.harm for link in effect.harm.cuts}
         running = [node for node in nodes if node not in down]
         return any(
             2 * sum((a, b) not in cut and (b, a) not in cut for b in running) > len(nodes)  # no link leads from a to a
@@ -95,7 +73,7 @@ class ActiveFaults:
         fault.effects += effects
         self._effects += entries
         self._waiting += entries
-        return await _all_evidence([(label(entry[1]), self._add(entry)) for entry in entries])
+        return await _all_evidence([(entry[1].label, self._add(entry)) for entry in entries])
 
     async def undo(self, fault: ActiveFault) -> Evidence:
         """Remove all effects of a fault. Effects that could not be removed stay registered.
@@ -106,7 +84,7 @@ class ActiveFaults:
             Exception: the first error, after all other effects were removed.
         """
         effects = list(reversed(fault.effects))
-        evidence = await _all_evidence([(label(effect), self.remove(fault, effect)) for effect in effects])
+        evidence = await _all_evidence([(effect.label, self.remove(fault, effect)) for effect in effects])
         self.by_id.pop(fault.id, None)
         errors = [self._strobe_errors.pop(effect) for effect in effects if effect in self._strobe_errors]
         parts = evidence.measured.values() if len(effects) > 1 else ()
@@ -120,19 +98,18 @@ class ActiveFaults:
         """
         return await _all_evidence(
             [
-                (label(effect), self._remove_again(effect))
+                (effect.label, self._remove_again(effect))
                 for effect in reversed(effects)
                 if not isinstance(effect, Stepped) or effect.resource in self._unverified
             ]
         )
 
     async def _remove_again(self, effect: Effect) -> Evidence:
-        async with self._lock_of(effect.resource):
+        async with self._lock(effect.lock_name):
             return await self._change(effect, [effect], self._effects_on(effect.resource))
 
-    def _lock_of(self, resource: Resource) -> asyncio.Lock:
-        """Return a resource's lock. All resources of a node share one, because a restart also resets its clocks."""
-        return self._locks.setdefault(resource[1] if resource[0] in _OF_NODES else resource, asyncio.Lock())
+    def _lock(self, name: Resource | str) -> asyncio.Lock:
+        return self._locks.setdefault(name, asyncio.Lock())
 
     async def _restore_clocks(self, node: str, steps: Sequence[Effect] | None = None) -> list[tuple[str, Evidence]]:
         """Inject a node's clock faults again after a restart; return the evidence for each clock.
@@ -148,7 +125,7 @@ class ActiveFaults:
 
     async def _add(self, entry: tuple[int, Effect]) -> Evidence:
         effect = entry[1]
-        async with self._lock_of(effect.resource):
+        async with self._lock(effect.lock_name):
             before = self._effects_on(effect.resource)
             self._waiting.remove(entry)
             return await self._change(effect, before, [*before, effect])
@@ -156,7 +133,7 @@ class ActiveFaults:
     async def remove(self, fault: ActiveFault, effect: Effect) -> Evidence:
         """Undo one effect of a fault, and return the evidence. After an error, the effect stays registered."""
         entry = (fault.id, effect)
-        async with self._lock_of(effect.resource):
+        async with self._lock(effect.lock_name):
             if entry in self._waiting:  # its injection was cancelled before it began
                 self._waiting.remove(entry)
                 evidence = Evidence(verified=True, measured={"injected": False})
@@ -183,7 +160,7 @@ class ActiveFaults:
         Return the evidence of whether that worked. Also stop or start the task that flips a clock back and forth.
         """
         strobe = self._strobes.pop(effect.node, None) if isinstance(effect, Skewed) else None
-        async with asyncio.timeout(timeout_s(effect.resource)):
+        async with asyncio.timeout(effect.timeout_s):
             if strobe:
                 await strobe.stop()
                 if strobe.error:
@@ -198,7 +175,7 @@ class ActiveFaults:
         """Change a resource's effects from ``before`` to ``after``; restore the clock faults that a restart resets."""
         what, node = resource[0], resource[-1]
         if not self._faults.restart_resets_clocks:
-            return await reconcile(self._faults, resource, before, after)
+            return await reconcile(self._faults, before, after)
         if what in CLOCKS and self._process_state(node) == "dead":
             # There is no clock to change. The node gets its clock faults when it starts.
             self._unverified.discard(resource)
@@ -207,17 +184,17 @@ class ActiveFaults:
             return await self._restart(node, after)
         if what != "process" or not is_dead(before) or is_dead(after):
             return await self._reconcile(resource, before, after)
-        parts = [("started", await reconcile(self._faults, resource, before, []))]
+        parts = [("started", await reconcile(self._faults, before, []))]
         if clocks := await self._restore_clocks(node):
             parts.append(("clocks", merge_evidence(clocks)))
         if after:
-            parts.append(("paused", await reconcile(self._faults, resource, [], after)))
+            parts.append(("paused", await reconcile(self._faults, [], after)))
         return merge_evidence(parts)
 
     async def _reconcile(self, resource: Resource, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
         """Change a resource's effects from ``before`` to ``after``; return the evidence, and note if unverified."""
         self._unverified.add(resource)
-        evidence = await reconcile(self._faults, resource, before, after)
+        evidence = await reconcile(self._faults, before, after)
         if evidence.verified:
             self._unverified.discard(resource)
         return evidence
@@ -241,51 +218,10 @@ class ActiveFaults:
 
         It must while a fault changes the node, or while the node is down if a restart resets its clocks.
         """
-        return self._lock_of(("wall", node)).locked() or (self._faults.restart_resets_clocks and node in self.down())
+        return self._lock(node).locked() or (self._faults.restart_resets_clocks and node in self.down())
 
 
 async def _all_evidence(parts: Sequence[tuple[str, Coroutine[Any, Any, Evidence]]]) -> Evidence:
     """Run all coroutines to their end, then combine their evidence or raise the first error."""
     results = await all_of(part for _, part in parts)
     return merge_evidence([(name, result) for (name, _), result in zip(parts, results, strict=True)])
-
-
-class Strobe:
-    """Switches a node's wall clock between true and wrong time until it is stopped.
-
-    ``flips`` counts the switches, and ``error`` has the first error that prevented a switch.
-    """
-
-    def __init__(self, faults: Faults, effect: Skewed, must_rest: Callable[[], bool]) -> None:
-        self.effect = effect
-        self.flips = 0
-        self.error = ""
-        self._faults = faults
-        self._must_rest = must_rest
-        self._stopped = asyncio.Event()
-        self._task = asyncio.get_running_loop().create_task(self._run())
-
-    async def _run(self) -> None:
-        effect = self.effect
-        while not await self._stopped_within(effect.period_ns):
-            if self._must_rest():
-                continue
-            try:
-                await self._faults.skew(effect.node, effect.offset_ns if self.flips % 2 else 0)
-            except Exception as error:  # noqa: BLE001 (the next flip may succeed)
-                if self._stopped.is_set() or not self._must_rest():  # else another fault holds it
-                    self.error = self.error or f"{type(error).__name__}: {error}"
-            else:
-                self.flips += 1
-
-    async def _stopped_within(self, period_ns: int) -> bool:
-        try:
-            async with asyncio.timeout(period_ns / SECOND):
-                return await self._stopped.wait()
-        except TimeoutError:
-            return False
-
-    async def stop(self) -> None:
-        """Stop switching the clock, and wait for a switch that is under way."""
-        self._stopped.set()
-        await self._task

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
-from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.effects import Shuffling
+from quorumquake.nemesis.effects import Effect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault, Parameter
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams, complete_key
@@ -173,6 +173,31 @@ async def _first_success(
 
 
 SHUFFLED: Final = ("leader", "region", "hot-region")
+
+
+class Shuffling(Effect, frozen=True):
+    """PD keeps moving leaders, replicas or busy regions (``Faults.shuffle``)."""
+
+    stage = Stage.SCHEDULERS
+    what: str
+
+    @property
+    def resource(self) -> Resource:
+        """This scheduler of PD."""
+        return ("shuffle", self.what)
+
+    async def apply(self, faults: Faults) -> Evidence:
+        """Add the scheduler."""
+        return await faults.shuffle(self.what, on=True)
+
+    async def undo(self, faults: Faults) -> Evidence:
+        """Remove the scheduler."""
+        return await faults.shuffle(self.what, on=False)
+
+    @property
+    def label(self) -> str:
+        """The effect and what PD moves."""
+        return f"shuffling {self.what}"
 
 
 class Shuffle(LastingFault):

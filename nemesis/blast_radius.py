@@ -18,8 +18,9 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.fault import Injection
 from quorumquake.nemesis.membership_faults import RollingRestart
 from quorumquake.nemesis.network_faults import SINGLE_NODE, Degrade, Partition
+from quorumquake.nemesis.own_faults import OWN
 from quorumquake.nemesis.process_faults import Kill, Pause, Stop
-from quorumquake.nemesis.registry import OWN, is_own
+from quorumquake.nemesis.registry import is_own
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_builder import SHORTEST_NS
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable

@@ -12,28 +12,26 @@ import functools
 import math
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import msgspec
 
 from quorumquake.cluster.api import Cluster, Evidence
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.api.faults import Outages
 from quorumquake.cluster.api.requests import ClientRequests
 from quorumquake.cluster.facilities import ClientProcesses, facilities_of
 from quorumquake.harness.core.generators import at_times
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.harness.history.run_folder import Journal
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
 from quorumquake.nemesis.agenda import LateSplits
 from quorumquake.nemesis.blast_radius import admit
-from quorumquake.nemesis.effects import Dead, Effect, merge_evidence
+from quorumquake.nemesis.effects import Dead, Effect
+from quorumquake.nemesis.effects.base import merge_evidence
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
-from quorumquake.nemesis.outage_schedule import calm_ns
 from quorumquake.nemesis.outage_turn import OutageTurn
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.replica_steps import perform_replica_step
@@ -44,7 +42,6 @@ from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, To
 HEAL_ATTEMPTS: Final = 3
 PD_ELECTION_S: Final = 10.0
 POLL_S: Final = 0.2
-OUTAGE_DELAY_NS: Final = 120 * SECOND  # for the other faults to end, and for the injection of an outage
 REAL_TIMEOUT_FACTOR: Final = 5.0  # how much longer than in the simulation everything may take on a real cluster
 
 Performed = tuple[list[str], Evidence]  # the targets of a fault, and what was measured
@@ -106,10 +103,7 @@ class NemesisClient:
         self._entries: dict[int, int] = {}  # the journal entries of the active faults
         self._to_undo_again: dict[int, ActiveFault] = {}  # undone, but that was not verified; by journal entry, or id
         self._others = others or {}
-        self._outages = cast("Outages", cluster.faults)
-        self._longest_outage_ns = max((f.duration for f in schedule.faults if f.kind in OUTAGE_KINDS), default=0)
-        calm = calm_ns(facilities.timers()) if self._longest_outage_ns else 0
-        self._turn = OutageTurn(calm, lambda: self._outages.prepare_outage(calm / SECOND))
+        self._turn = OutageTurn.of(schedule, cluster)
 
     @property
     def is_in_outage(self) -> bool:
@@ -119,7 +113,7 @@ class NemesisClient:
     @property
     def overtime_ns(self) -> int:
         """How long the faults may go on after the time limit, so that a late outage has its full length."""
-        return self._longest_outage_ns and self._longest_outage_ns + self._turn.calm_ns + OUTAGE_DELAY_NS
+        return self._turn.overtime_ns
 
     @property
     def threads(self) -> int:
@@ -269,9 +263,8 @@ class NemesisClient:
         active.targets = injection.targets
         self._write_to_journal(active, [*injection.effects, *injection.then])
         try:
-            facts = await self._outages.hold_down(active.targets[0], on=True) if fault.kind in OUTAGE_KINDS else {}
-            evidence = await self._active.inject(active, injection.effects)
-            evidence = Evidence(evidence.verified, evidence.measured | facts)
+            inject = functools.partial(self._active.inject, active, injection.effects)
+            evidence = await fault.around_injection(self._faults, active.targets, inject)
             if injection.then:
                 then = await self._active.inject(active, injection.then)
                 evidence = merge_evidence([("first", evidence), ("then", then)])
@@ -344,19 +337,13 @@ class NemesisClient:
 
     async def _undo(self, fault: ActiveFault) -> Evidence:
         effects = list(fault.effects)
-        evidence = await (self._undo_outage(fault) if fault.kind in OUTAGE_KINDS else self._active.undo(fault))
+        undo = functools.partial(self._active.undo, fault)
+        evidence = await FAULTS[fault.kind].around_undo(self._faults, fault.targets, undo)
         entry = self._entries.pop(fault.id, None)
         if evidence.verified:
             self._mark_undone(entry)
         elif entry is not None or (self._real and self._journal is None):
             self._to_undo_again[fault.id if entry is None else entry] = msgspec.structs.replace(fault, effects=effects)
-        return evidence
-
-    async def _undo_outage(self, fault: ActiveFault) -> Evidence:
-        """Undo an outage, and start its target again if that has ended itself."""
-        await self._outages.hold_down(fault.targets[0], on=False)
-        evidence = await self._active.undo(fault)
-        await self._outages.revive(fault.targets[0])
         return evidence
 
     async def _undo_again(self, entry: int, fault: ActiveFault) -> Evidence:

@@ -7,15 +7,14 @@ is allowed only where TiKV does the same work later. docs/reference/failpoints.m
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, cast
 
-from quorumquake.cluster.api import SET_FAILPOINTS
-from quorumquake.cluster.api.faults import Failpoint
+from quorumquake.cluster.api import SET_FAILPOINTS, Evidence, Faults
+from quorumquake.cluster.api.faults import Failpoint, Failpoints
 from quorumquake.harness.config.option_types import NAMES, whole_number
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.history.fault_table import FAILPOINT_PANIC
-from quorumquake.nemesis.effects import Armed
+from quorumquake.nemesis.effects import Effect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.situation import Situation, Topology
@@ -60,6 +59,37 @@ PANIC_PERCENT: Final = 5  # of the passes of a busy point
 BUSY_SLEEPS: Final = 4
 BUSY_PANICS: Final = 2
 RARE_POINTS: Final = 6
+
+
+class Armed(Effect, frozen=True):
+    """Some stores have failpoints set."""
+
+    stage = Stage.INSIDE_SERVERS
+    nodes: tuple[str, ...]
+    points: tuple[Failpoint, ...]
+
+    @property
+    def resource(self) -> Resource:
+        """These failpoints on these stores, as one resource. The cluster itself handles sets that overlap."""
+        return ("failpoints", *self.nodes, *(f"{each.name}={each.action}" for each in self.points))
+
+    async def apply(self, faults: Faults) -> Evidence:
+        """Set the points."""
+        return await cast("Failpoints", faults).set_failpoints(self.nodes, self.points, on=True)
+
+    async def undo(self, faults: Faults) -> Evidence:
+        """Remove the points. The evidence says which ones fired."""
+        return await cast("Failpoints", faults).set_failpoints(self.nodes, self.points, on=False)
+
+    @property
+    def holds_down(self) -> Mapping[str, str]:
+        """The stores as dead if a point panics, because they may then exit at any moment."""
+        return dict.fromkeys(self.nodes, "dead") if any(each.action == "panic" for each in self.points) else {}
+
+    @property
+    def label(self) -> str:
+        """The effect and its stores."""
+        return f"armed {','.join(self.nodes)}"
 
 
 class _AtFailpoints(StoreFault):
@@ -118,7 +148,7 @@ class FailpointDelay(_AtFailpoints):
 class FailpointPanic(_AtFailpoints):
     """A store panics at the first of some points that fires. The cluster starts it again, as after any crash."""
 
-    kind = FAILPOINT_PANIC
+    kind = "failpoint-panic"
     wording = ("panic at a failpoint", "panics at failpoints")
     aims_at = (("region-leader", 2), ("minority", 1))
     recovery_ms = Kill.recovery_ms

@@ -1,18 +1,18 @@
 """The base classes of faults.
 
 The nemesis draws a plan for each fault before the run; ``nemesis.targets`` says how it names the nodes. A lasting fault
-does not say how it is undone: that follows from its effects (``nemesis.effects``).
+does not say how it is undone: its effects undo themselves (``nemesis.effects``).
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
 import msgspec
 
-from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api import Cluster, Evidence, Faults
 from quorumquake.harness.config.option_types import OptionType
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.replaced import Replaced, warn_replaced
@@ -37,6 +37,7 @@ LONG_MS = (18_000, 21_000, 25_000)  # regions elect new leaders
 
 INSTANT_FAULT_S: Final = 4.0
 
+Change = Callable[[], Awaitable[Evidence]]
 Wording = tuple[str, str]  # a noun in the singular and in the plural
 
 
@@ -201,6 +202,19 @@ class Fault(ABC):
     def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:  # noqa: ARG002
         """Starts and durations (ns) of a fault that is not drawn at random, in a main phase of this length."""
         return ()
+
+    def prepare_cluster(self, cluster: Cluster) -> None:  # noqa: B027 (most faults need nothing)
+        """Ask a cluster that has not started for what the fault needs. Called if the schedule has such a fault."""
+
+    async def around_injection(self, faults: Faults, targets: Sequence[str], inject: Change) -> Evidence:
+        """Call ``inject``, which applies the effects of a lasting fault. An override adds steps that are no effects."""
+        del faults, targets
+        return await inject()
+
+    async def around_undo(self, faults: Faults, targets: Sequence[str], undo: Change) -> Evidence:
+        """Call ``undo``, which undoes the effects. After a crash of the harness, nothing calls this method."""
+        del faults, targets
+        return await undo()
 
 
 class LastingFault(Fault):

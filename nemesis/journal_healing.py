@@ -7,39 +7,20 @@ journal is brought back to its normal state, which is harmless if it was normal.
 from __future__ import annotations
 
 import asyncio
+import operator
 from collections.abc import Callable, Sequence
-from contextlib import suppress
-from typing import Final, cast
+from functools import reduce
+from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.api import Evidence, Faults
-from quorumquake.cluster.api.faults import Outages
-from quorumquake.cluster.api.inside_stores import Files
+import quorumquake.nemesis.registry  # noqa: F401 (it loads the modules of all faults, and so their effects)
+from quorumquake.cluster.api import Faults
 from quorumquake.harness.history.run_folder import JournalEntry
-from quorumquake.nemesis.effects import DISKS, Dead, Effect, Resource, damage_in, is_replaced, timeout_s
-from quorumquake.nemesis.reconcile import reconcile
+from quorumquake.nemesis.effects import Dead, Effect, Resource
+from quorumquake.nemesis.effects.base import EFFECTS
 
 ROUNDS: Final = 2  # in the first round, other faults may still prevent the verification
-# Servers need network and disk to start. Clocks can be set only in running processes. Stores leave only if PD serves.
-_ORDER: Final = (
-    "cut",
-    "clients",
-    "network",
-    "links",
-    "raft",
-    *DISKS,
-    "process",
-    "failpoints",
-    "threads",
-    "settings",
-    "wall",
-    "rate",
-    "monotonic",
-    "shuffle",
-    "membership",
-    "own",
-)
 
 
 class JournalHealing(msgspec.Struct):
@@ -49,9 +30,14 @@ class JournalHealing(msgspec.Struct):
     failures: list[str] = []
 
 
+def effects_in(entry: JournalEntry) -> list[Effect]:
+    """Return the effects that an entry names. Raise msgspec.ValidationError if it is damaged."""
+    return msgspec.convert(entry.undo.get("effects", []), list[reduce(operator.or_, EFFECTS.values())])
+
+
 def stopped_by(entry: JournalEntry) -> list[str]:
     """Return the nodes whose servers the fault of an entry has killed or stopped. The entry must be sound."""
-    effects = msgspec.convert(entry.undo.get("effects", []), list[Effect])
+    effects = effects_in(entry)
     return [effect.node for effect in effects if isinstance(effect, Dead)]
 
 
@@ -72,7 +58,7 @@ async def heal_from_journal(
     resources_of: dict[int, list[Resource]] = {}
     for entry in entries:
         try:
-            effects = msgspec.convert(entry.undo.get("effects", []), list[Effect])
+            effects = effects_in(entry)
         except msgspec.ValidationError as error:
             healing.failures.append(f"journal entry {entry.id} ({entry.fault}) cannot be read: {error}")
             continue
@@ -96,14 +82,15 @@ async def _reset_all(
 
     Retry after failures, and record the outcomes in ``healing``.
     """
-    problems = dict.fromkeys(sorted(effects_on, key=lambda resource: _ORDER.index(resource[0])), "")
+    problems = dict.fromkeys(sorted(effects_on, key=lambda resource: effects_on[resource][-1].stage), "")
     for _ in range(ROUNDS):
         for resource in list(problems):
+            effect = effects_on[resource][-1]
             try:
-                async with asyncio.timeout(timeout_s(resource)):
-                    evidence = await _reset(faults, resource, effects_on[resource])
+                async with asyncio.timeout(effect.timeout_s):
+                    evidence = await effect.reset(faults, effects_on[resource])
             except TimeoutError:
-                problems[resource] = f"it took more than {timeout_s(resource):g} s"
+                problems[resource] = f"it took more than {effect.timeout_s:g} s"
             except Exception as error:  # noqa: BLE001 (the other resources must be reset all the same)
                 problems[resource] = f"{type(error).__name__}: {error}"
             else:
@@ -114,20 +101,3 @@ async def _reset_all(
     healing.undone += [" ".join(resource) for resource in effects_on if resource not in problems]
     healing.failures += [f"{' '.join(resource)}: {problem}" for resource, problem in problems.items()]
     return set(problems)
-
-
-async def _reset(faults: Faults, resource: Resource, effects: Sequence[Effect]) -> Evidence:
-    """Bring one resource back to normal, whether or not ``effects`` are in force on it."""
-    if resource[0] == "process":
-        if damage_in(effects):
-            await cast("Files", faults).discard_store(resource[1])
-        if is_replaced(effects):
-            await cast("Outages", faults).readmit(resource[1])
-        with suppress(Exception):  # there may be no process to resume; the start decides about success
-            await faults.resume(resource[1])
-        return await faults.start(resource[1])
-    if resource[0] == "monotonic" and faults.restart_resets_clocks:
-        # Undoing a step that was never made would be a step. A new process certainly has true time.
-        await faults.kill(resource[1])
-        return await faults.start(resource[1])
-    return await reconcile(faults, resource, effects, [])

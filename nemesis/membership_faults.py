@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any, Final
 
-from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
-from quorumquake.nemesis.effects import Joined
+from quorumquake.nemesis.effects import NodeEffect, Stage
 from quorumquake.nemesis.fault import LONG_MS, Injection, InstantFault, LastingFault
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams, complete_targets
@@ -106,6 +106,22 @@ async def _time_until_stable(situation: Situation, led: int, stable_s: float) ->
         before = leaders
         await asyncio.sleep(POLL_S * situation.timeout_factor)
     return None
+
+
+class Joined(NodeEffect, frozen=True):
+    """A store joined that was not part of the cluster at the start."""
+
+    acts_on = "membership"
+    stage = Stage.MEMBERSHIP
+    timeout_s = 240.0  # PD moves every region to a new store, or off one that leaves
+
+    async def apply(self, faults: Faults) -> Evidence:
+        """Add the store."""
+        return await faults.add_store(self.node)
+
+    async def undo(self, faults: Faults) -> Evidence:
+        """Remove the store."""
+        return await faults.remove_store(self.node)
 
 
 class StoreReplacement(LastingFault):

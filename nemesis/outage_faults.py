@@ -6,16 +6,18 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Mapping
-from typing import Any, ClassVar, Final
+from collections.abc import Mapping, Sequence
+from typing import Any, ClassVar, Final, cast
 
-from quorumquake.cluster.api import KEEP_OUTAGES, REPLACE_NODES, Cut
+from quorumquake.cluster.api import KEEP_OUTAGES, REPLACE_NODES, Cluster, Cut, Evidence, Faults
+from quorumquake.cluster.api.faults import Outages
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.disk_faults import IOPS, RESERVE_MS, DiskFull, DiskSlow
 from quorumquake.nemesis.effects import Dead, Effect, Filled, Paused, Severed, Slowed, Stalled
-from quorumquake.nemesis.fault import Injection, LastingFault, Parameter
+from quorumquake.nemesis.fault import Change, Injection, LastingFault, Parameter
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams, draw_targets, draw_weighted, find_targets
@@ -83,6 +85,20 @@ class Outage(LastingFault):
         if node in situation.down:
             raise NotApplicable(f"another fault still holds {node} down")
         return Injection([node], [self.effect(node, plan, situation.topology)])
+
+    async def around_injection(self, faults: Faults, targets: Sequence[str], inject: Change) -> Evidence:
+        """Keep the harness from restarting a target that ends itself, then inject the outage."""
+        facts = await cast("Outages", faults).hold_down(targets[0], on=True)
+        evidence = await inject()
+        return Evidence(evidence.verified, evidence.measured | facts)
+
+    async def around_undo(self, faults: Faults, targets: Sequence[str], undo: Change) -> Evidence:
+        """Undo the outage, and start its target again if that has ended itself."""
+        outages = cast("Outages", faults)
+        await outages.hold_down(targets[0], on=False)
+        evidence = await undo()
+        await outages.revive(targets[0])
+        return evidence
 
     @abstractmethod
     def effect(self, node: str, plan: FaultParams, topology: Topology) -> Effect:
@@ -198,6 +214,11 @@ class ReplacedStore(LongKill):
         """Also return a reason if no store could take the replicas."""
         lack = "" if topology.has_spare_store else f"it needs a spare store: add --kv {topology.replicas + 1}"
         return super().why_not_on(role, topology) or lack or topology.why_not_replaced
+
+    def prepare_cluster(self, cluster: Cluster) -> None:
+        """Let the cluster shorten the timers after which PD replaces the replicas."""
+        if expect := facilities_of(cluster).expect_lost_store:
+            expect()
 
 
 class ReplacedMember(LongKill):

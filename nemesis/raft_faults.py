@@ -6,13 +6,17 @@ import itertools
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple, cast
 
-from quorumquake.cluster.api import RELAY_RAFT
-from quorumquake.cluster.api.raft import ANY_STORE, MESSAGE_NAMES, RaftMessages, RaftRule, RegionMembers
+import msgspec
+
+from quorumquake.cluster.api import RELAY_RAFT, Evidence, Faults
+from quorumquake.cluster.api.raft import MESSAGE_NAMES, RaftMessages, RaftRule, RegionMembers
 from quorumquake.harness.config.option_types import NAMES, choice, whole_number
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
-from quorumquake.nemesis.effects import Relayed
+from quorumquake.harness.history.faults import NO_EFFECT
+from quorumquake.harness.history.raft_tally import ANY_STORE
+from quorumquake.nemesis.effects import Effect, Resource, Stage
 from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Parameter
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams, complete_key
@@ -67,6 +71,29 @@ def members_of(key: bytes, situation: Situation) -> RegionMembers:
     if members is None or len(members.followers) < 2:
         raise NotApplicable("the region does not have a leader and two followers just now")
     return members
+
+
+class Relayed(Effect, frozen=True):
+    """The relay between the stores loses or holds Raft messages."""
+
+    stage = Stage.LINKS
+    rule: RaftRule
+
+    @property
+    def resource(self) -> Resource:
+        """The rule itself. The relay handles rules that overlap."""
+        return ("raft", str(self.rule.id))
+
+    async def apply(self, faults: Faults) -> Evidence:
+        """Give the relay the rule."""
+        await cast("RaftMessages", faults).add_raft_rule(self.rule)
+        links = list(map(">".join, self.rule.links))
+        return Evidence(verified=True, measured={"region": self.rule.region or "all", "links": links})
+
+    async def undo(self, faults: Faults) -> Evidence:
+        """Remove the rule. A rule that no message has matched counts as a fault without effect."""
+        done = msgspec.to_builtins(await cast("RaftMessages", faults).remove_raft_rule(self.rule))
+        return Evidence(verified=True, measured=done or {NO_EFFECT: "no store sent such a message"})
 
 
 class RaftFault(Fault):

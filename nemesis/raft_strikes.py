@@ -8,18 +8,11 @@ from typing import Any, Final, cast
 
 from quorumquake.cluster.api import RELAY_RAFT, Cut, Evidence
 from quorumquake.cluster.api.faults import Aims
-from quorumquake.cluster.api.raft import (
-    ANY_STORE,
-    MESSAGE_NAMES,
-    QUICK_TICK_MS,
-    USUAL_REPLICAS,
-    RaftRule,
-    RaftSighting,
-    RegionMembers,
-)
+from quorumquake.cluster.api.raft import MESSAGE_NAMES, QUICK_TICK_MS, USUAL_REPLICAS, RaftRule, RegionMembers
 from quorumquake.harness.config.option_types import choice, whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.raft_tally import ANY_STORE, RaftSighting
 from quorumquake.nemesis.churn import attempt, spare_border
 from quorumquake.nemesis.effects import Dead, Effect, Paused, Severed, Slowed, Stalled
 from quorumquake.nemesis.fault import Parameter

@@ -17,10 +17,11 @@ import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.faults import Aims
-from quorumquake.cluster.api.raft import MESSAGE_NAMES, RaftMessages, RaftRule, RaftSighting, RegionMembers
+from quorumquake.cluster.api.raft import MESSAGE_NAMES, RaftMessages, RaftRule, RegionMembers
 from quorumquake.harness.config.option_types import FLAG, NAMES, choice, whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.raft_tally import RaftSighting
 from quorumquake.nemesis.churn import attempt, has_border, spare_border
 from quorumquake.nemesis.effects import Effect
 from quorumquake.nemesis.fault import InstantFault, Parameter

@@ -17,12 +17,12 @@ from quorumquake.harness.config.option_types import NONE
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.replaced import warn_replaced
-from quorumquake.harness.history.fault_table import TABLE, KindRow, nemesis_row
-from quorumquake.nemesis.effects import Commanded
-from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Wording
+from quorumquake.harness.history.fault_rows import KindRow
+from quorumquake.harness.history.fault_table import TABLE, kind_row, nemesis_row
+from quorumquake.nemesis.fault import Fault, Wording
 from quorumquake.nemesis.name_hints import require_nemeses
-from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import FaultParams
+from quorumquake.nemesis.own_faults import OWN, Own
+from quorumquake.nemesis.situation import Topology
 
 T = TypeVar("T")
 
@@ -34,32 +34,12 @@ SETS: Final = {
     DEEP: "the faults that --deep plans: all, and in Docker also "
     + ", ".join(row.name for row in TABLE if row.in_deep),
 }
-CLOCK: Final = "clock"
 CONNECTION_CUT: Final = "connection-cut"
-CLIENT_PARTITION: Final = "client-partition"
 FAILPOINTS: Final = "failpoints"
 RAFT: Final = "raft"
 CHURN: Final = "churn"
 
 Capabilities = Mapping[str, Capability]  # of a cluster, see ``Cluster.capabilities``
-
-OWN: Final = "own:"
-
-
-class Own(LastingFault):
-    """The fault ``[faults.NAME]`` of a hosts file, of the kind ``own:NAME``. The user's commands carry it out."""
-
-    needs = ("own_fault",)
-    recovery_ms = (4_000, 8_000)
-    tried_again = False  # a command that failed may have done a part of its work
-
-    def __init__(self, kind: str) -> None:
-        self._name = name = kind.removeprefix(OWN)
-        vars(self).update(kind=kind, wording=(f"fault {name}", f"faults {name}"))
-
-    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:  # noqa: ARG002
-        """Return the effect that runs the user's commands. ``blast_radius.admit`` adds the targets from the file."""
-        return Injection([], [Commanded(self._name)])
 
 
 class Nemesis(msgspec.Struct, frozen=True):
@@ -291,7 +271,8 @@ def wording_of(kind: str) -> Wording:
 
 def takes_stores_away(names: Iterable[str]) -> bool:
     """Return whether a fault of these nemeses can keep a store from serving."""
-    return any(fault.recovery_ms for name in names if name != CLIENT_PARTITION for fault in NEMESES[name].faults)
+    faults = (fault for name in names for fault in NEMESES[name].faults)
+    return any(fault.recovery_ms and not kind_row(fault.kind).spares_servers for fault in faults)
 
 
 def beyond_assumptions(kind: str) -> bool:

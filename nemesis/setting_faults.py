@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, cast
 
-from quorumquake.cluster.api.inside_stores import CHANGE_SETTINGS, SettingValue
+from quorumquake.cluster.api import Evidence, Faults
+from quorumquake.cluster.api.inside_stores import CHANGE_SETTINGS, LiveSettings, SettingValue
 from quorumquake.harness.config.option_types import NAMES
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.text import either
-from quorumquake.nemesis.effects import Reconfigured
+from quorumquake.nemesis.effects import Effect, NodeEffect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault
@@ -82,6 +83,25 @@ def _word(key: str, value: SettingValue) -> str:
 
 
 _BY_WORD: Final = {_word(key, value): (key, value) for key, values in VALUES.items() for value in values}
+
+
+class Reconfigured(NodeEffect, frozen=True):
+    """Settings of the store have these values, until it restarts."""
+
+    acts_on = "settings"
+    stage = Stage.INSIDE_SERVERS
+    settings: tuple[tuple[str, SettingValue], ...]
+
+    async def change(self, faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
+        """Give the store the values of all effects in force, and its other settings their original ones."""
+        del before
+        settings = dict(pair for each in after if isinstance(each, Reconfigured) for pair in each.settings)
+        return await cast("LiveSettings", faults).change_settings(self.node, settings)
+
+    @property
+    def lock_name(self) -> Resource:
+        """Only the settings: a kill does not wait until a store has answered."""
+        return self.resource
 
 
 class SettingChange(StoreFault):

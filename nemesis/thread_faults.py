@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, cast
 
-from quorumquake.cluster.api.inside_stores import SLOW_THREADS
+from quorumquake.cluster.api import Evidence, Faults
+from quorumquake.cluster.api.inside_stores import SLOW_THREADS, Threads
 from quorumquake.harness.config.option_types import NAMES, whole_number
 from quorumquake.harness.core.errors import require_names
 from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.effects import Lagging
+from quorumquake.nemesis.effects import Effect, Harm, NodeEffect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.store_fault import StoreFault
@@ -37,6 +38,31 @@ POOLS: Final = _OF_REQUESTS | _OTHERS
 # Most of a store's checks exist because it applies entries later than it commits them.
 _DRAWN: Final = ((*_OF_REQUESTS, "apply", "apply"), tuple(_OTHERS))
 STALL_MS: Final = (50, 200, 1_000, 1_000, 3_000)  # a long one has room for a transaction and a change of leader
+
+
+class Lagging(NodeEffect, frozen=True):
+    """Threads of the node stand still in turn; see ``Threads.slow_threads``."""
+
+    acts_on = "threads"
+    stage = Stage.INSIDE_SERVERS
+    pools: tuple[str, ...]
+    stall_ms: int
+
+    async def change(self, faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
+        """Stall the pools of all effects in force."""
+        del before
+        pools = [pool for each in after if isinstance(each, Lagging) for pool in each.pools]
+        return await cast("Threads", faults).slow_threads(self.node, pools, self.stall_ms)
+
+    @property
+    def harm(self) -> Harm:
+        """The node is weak."""
+        return Harm(weak=[self.node])
+
+    @property
+    def lock_name(self) -> Resource:
+        """Only the threads: the stalls follow a server that restarts."""
+        return self.resource
 
 
 class SlowThreads(StoreFault):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 from typing import Final
+from urllib.parse import quote
 
 import msgspec
 
@@ -12,11 +13,21 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, duration, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
-from quorumquake.reports.change import Change, percent, rounded
-from quorumquake.reports.comparison import BETTER, THROUGHPUT, TOO_FEW, WORSE, Comparison, Difference, Side, UpgradeRuns
+from quorumquake.harness.outcomes.change import Change, percent, rounded
+from quorumquake.harness.outcomes.comparison import (
+    BETTER,
+    THROUGHPUT,
+    TOO_FEW,
+    WORSE,
+    Comparison,
+    Difference,
+    Side,
+    UpgradeRuns,
+)
+from quorumquake.harness.outcomes.lockstep import LockstepFinding, LockstepSearches
 from quorumquake.reports.html import render_page
 from quorumquake.reports.many_runs import runs_headline
-from quorumquake.reports.terminal import Page
+from quorumquake.reports.text_page import Page
 from quorumquake.reports.upgrade import COST_HEADS
 
 INTERVALS: Final = (
@@ -59,10 +70,40 @@ def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
     if explanation := _explain_intervals(comparison):
         text.blank()
         text.add(explanation)
+    _add_lockstep(text, comparison.lockstep)
     if page:
         text.blank()
         text.verbatim("page", str(page))
     return text.text().rstrip("\n")
+
+
+def _add_lockstep(text: Page, searches: LockstepSearches | None) -> None:
+    if searches is None:
+        return
+    text.blank()
+    text.entry("lockstep", _lockstep_words(searches))
+    for each in searches.findings:
+        text.blank()
+        text.add(f"{each.signature}: {_standing(each)}", style="bold" if each.is_worse else "")
+        text.add(each.sentence, indent=2)
+        text.verbatim("  report", _table_link(each.report, each))
+
+
+def _lockstep_words(searches: LockstepSearches) -> str:
+    changes = sum(not each.broken_by for each in searches.findings)
+    found = {"change": changes, "broken promise": len(searches.findings) - changes}
+    shown = listed([count(number, noun) for noun, number in found.items() if number]) or "no change"
+    return f"A and B got the same single requests in {count(searches.programs, 'program')}, which showed {shown}."
+
+
+def _standing(finding: LockstepFinding) -> str:
+    """Say whether a finding breaks a promise, and whether it counts."""
+    promise = f"breaks a promise in {finding.broken_by}" if finding.broken_by else "breaks no promise"
+    return f"{promise}; {'accepted' if finding.accepted else 'B is worse' if finding.is_worse else 'only reported'}"
+
+
+def _table_link(report: str, finding: LockstepFinding) -> str:
+    return f"{report}#{finding.anchor}" if finding.anchor else report
 
 
 def summary(comparison: Comparison) -> str:
@@ -71,9 +112,11 @@ def summary(comparison: Comparison) -> str:
         return f"Worse {'with the upgrade' if comparison.is_cost else 'in B'}: {listed(comparison.worse)}."
     if comparison.undecided:
         return " ".join(comparison.undecided)
+    new = [each for each in comparison.lockstep.findings if not each.accepted] if comparison.lockstep else []
+    review = f" Review {count(len(new), 'finding')} of the search in lockstep." if new else ""
     if comparison.is_cost:
-        return "The upgrade caused no new anomaly, and no number is worse by more than chance explains."
-    return "B has no new anomaly, and no number is worse by more than chance explains."
+        return f"The upgrade caused no new anomaly, and no number is worse by more than chance explains.{review}"
+    return f"B has no new anomaly, and no number is worse by more than chance explains.{review}"
 
 
 def difference_cells(difference: Difference) -> tuple[str, str, str, str, str, str]:
@@ -102,6 +145,9 @@ def render_comparison(comparison: Comparison, page: Path) -> str:
         heads=_HEADS,
         rows=[difference_cells(each) for each in comparison.differences],
         link=lambda run: os.path.relpath(Path(run.folder) / REPORT, folder),
+        lockstep_words=_lockstep_words,
+        standing=_standing,
+        table_link=lambda finding: _table_link(quote(os.path.relpath(finding.report, folder)), finding),
     )
 
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import re
 import sys
+from collections import Counter
 from collections.abc import Iterable
+from pathlib import PurePath
 from typing import Any, Final
 
 import msgspec
@@ -13,7 +15,8 @@ import msgspec
 from quorumquake.harness.core.errors import without_commands
 from quorumquake.harness.core.text import escaped
 
-_STYLE: Final = re.compile(r"(\x1b\[(?:[0-2]|3[0-7])(?:;3[0-7])?m)")  # what ``terminal.Page`` uses
+_STYLE: Final = re.compile(r"(\x1b\[(?:[0-2]|3[0-7])(?:;3[0-7])?m)")  # what ``text_page.Page`` uses
+_SETTINGS_FILE: Final = re.compile(r"(?<!\S)[\w./~-]*/[\w.-]+\.(?:ya?ml|toml)\b")
 # What can begin markup in a cell, for CommonMark and GitHub: also formulas, emojis and links without brackets.
 _MARKUP: Final = re.compile(r"[\\`*\[\]<>&~$@]|(?<![^\W_])_|_(?![^\W_])|:(?=\S)|(?<=[wW]{3})\.")
 
@@ -50,3 +53,20 @@ def code_cell(text: str) -> str:
 def table_row(cells: Iterable[str]) -> str:
     """Join cells from ``text_cell`` or ``code_cell`` into a row of a Markdown table."""
     return f"| {' | '.join(cells)} |"
+
+
+def say_notes(notes: Iterable[str]) -> None:
+    """Print notes on a cluster. The first mention of a file with settings has its path, and later ones its name."""
+    notes = list(notes)
+    paths = {path for note in notes for path in _SETTINGS_FILE.findall(note)}
+    names = Counter(PurePath(path).name for path in paths)
+    mentioned: set[str] = set()
+
+    def shortened(found: re.Match[str]) -> str:
+        path, name = found[0], PurePath(found[0]).name
+        is_clear = path in mentioned and names[name] == 1
+        mentioned.add(path)
+        return name if is_clear else path
+
+    for note in notes:
+        say(_SETTINGS_FILE.sub(shortened, note))

@@ -2,73 +2,18 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Sequence
+from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
-from quorumquake.harness.core.rules import BROKEN_RULE
-from quorumquake.harness.core.text import printable
-from quorumquake.reports.terminal import Page
+from quorumquake.harness.core.text import count, printable, upper_first
+from quorumquake.harness.outcomes.known import KnownEntry
+from quorumquake.harness.outcomes.listed import ListedFinding, new_first
+from quorumquake.reports.advice import advice_on
+from quorumquake.reports.first_screen import FirstScreen
+from quorumquake.reports.text_page import Page
 
 _WIDTH: Final = 68  # of a line beside its status, on a terminal of 80 columns
-_STATUSES: Final = ("new", FAILED, UNKNOWN, "known", "accepted")  # in the order of the list
-_PLACE: Final = re.compile(r"(.*) \[location=(?:.*/)?(.*)\]")
-
-
-class ListedFinding(NamedTuple):
-    """A finding with all trials of a search that had it.
-
-    Attributes:
-        code: the exit code that it causes.
-        where: a phrase such as ``in 3 rounds``.
-        repeat: the command that repeats it; empty if there is none.
-        folder: the folder with its evidence; empty if the search has kept none.
-        is_accepted: whether ``--known`` or ``--only-new`` accepts it.
-    """
-
-    finding: Finding
-    code: ExitCode
-    where: str
-    repeat: str = ""
-    folder: str = ""
-    is_accepted: bool = False
-
-    @property
-    def status(self) -> str:
-        """One of ``_STATUSES``. A finding that only resembles a known bug is new."""
-        name, _, known = self.finding.key
-        if self.is_accepted:
-            return "accepted"
-        if known:
-            return "known"
-        if name == UNKNOWN:
-            return UNKNOWN
-        return "new" if name != FAILED and self.code in (ExitCode.VALID, ExitCode.ANOMALY, ExitCode.UNKNOWN) else FAILED
-
-    @property
-    def rank(self) -> int:
-        """Its place in a list, by its status: new findings come first."""
-        return _STATUSES.index(self.status)
-
-    @property
-    def title(self) -> str:
-        """A short title that starts with the most specific words."""
-        name, signature, _ = self.finding.key
-        if name in (FAILED, UNKNOWN):
-            return self.finding.summary
-        if name == BROKEN_RULE:
-            return f"broken rule {signature}"
-        if name not in CRASHES or not signature:
-            return signature or name
-        placed = _PLACE.fullmatch(signature)
-        return f"{name} at {placed[2]}: {placed[1]}" if placed else f"{name}: {signature}"
-
-
-def new_first(findings: Iterable[ListedFinding]) -> list[ListedFinding]:
-    """Sort findings by their status, and keep the order within each."""
-    return sorted(findings, key=lambda each: each.rank)
 
 
 def add_finding_lines(page: Page, findings: Sequence[ListedFinding]) -> None:
@@ -77,3 +22,44 @@ def add_finding_lines(page: Page, findings: Sequence[ListedFinding]) -> None:
         page.verbatim(each.status, f"{printable(each.title, _WIDTH - len(each.where) - 2)}, {each.where}")
         if each.finding.recognised and not each.is_accepted:
             page.verbatim("", printable(each.finding.recognised.brief, _WIDTH))
+
+
+def add_finding_notices(screen: FirstScreen, findings: Sequence[ListedFinding]) -> None:
+    """Add one line for each finding that is not accepted, new ones first."""
+    for each in new_first(findings):
+        if not each.is_accepted:
+            like = f"; {each.finding.recognised.brief}" if each.finding.recognised else ""
+            reported = ", only reported" if each.finding.only_reported else ""
+            screen.notice(each.status, f"{each.title}, {each.where}{reported}{like}", 2)
+
+
+def add_leading_finding(screen: FirstScreen, findings: Sequence[ListedFinding], code: ExitCode) -> None:
+    """Explain the first finding that causes the exit code of a search, and add the command that repeats it."""
+    causes = [each for each in new_first(findings) if each.code == code != ExitCode.VALID]
+    if not causes:
+        return
+    first = causes[0]
+    screen.incident("incident" if code == ExitCode.ANOMALY else "why", upper_first(first.finding.summary), 5)
+    if code == ExitCode.UNKNOWN:
+        screen.incident("next", advice_on([first.finding.summary])[0], 2)
+    screen.verbatim("repeat", first.repeat)
+
+
+def add_known_notices(screen: FirstScreen, entries: Sequence[KnownEntry], trial: str = "") -> None:
+    """Add one line for each accepted bug that showed, and for each entry that needs attention.
+
+    ``trial`` is the noun for one trial of a campaign, such as ``round``; empty for one run.
+    """
+    for entry in entries:
+        if entry.covers:
+            where = f", in {count(entry.runs, trial)}" if trial else ""
+            screen.notice("accepted" if trial else "known", _known_words(entry, where), 2)
+        screen.notice("warning", entry.warning())
+
+
+def _known_words(known: KnownEntry, where: str) -> str:
+    entry = known.entry
+    if entry.until:
+        return f"{known.name}{where}, until {entry.until}"
+    has_bug_report = entry.label != entry.link
+    return f"{entry.label}{where}: {entry.text}" if has_bug_report else f"{entry.text}{where}"

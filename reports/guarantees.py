@@ -5,20 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-import msgspec
 from rich.table import Table
 from rich.text import Text
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.text import count, printable, upper_first
+from quorumquake.harness.core.text import count
+from quorumquake.harness.outcomes.guarantees import (
+    NOT_APPLICABLE,
+    NOT_TESTED,
+    WAITING,
+    WITHOUT_FAULTS,
+    GuaranteeRow,
+)
 from quorumquake.reports.html import render_page
 from quorumquake.reports.progress import LiveDisplay
 
-WAITING: Final = "testing"
-_REASON: Final = 300  # characters of a reason in a table
-NOT_APPLICABLE: Final = "not applicable"
-NOT_TESTED: Final = "not tested"  # the fault of which the promise speaks did not happen
-_WITHOUT_FAULTS: Final = ", without faults"
 _STYLES: Final = {
     "holds": "green",
     "broken": "bold red",
@@ -27,55 +28,6 @@ _STYLES: Final = {
     NOT_APPLICABLE: "dim",
     WAITING: "dim",
 }
-
-
-class GuaranteeRow(msgspec.Struct):
-    """A promise and what the tests have shown.
-
-    Attributes:
-        name: for ``--only``.
-        attempt: what clients did, besides the faults.
-        broken: what would break the promise.
-        verdict: ``holds``, ``broken``, ``unknown``, ``not tested``, ``not applicable`` or ``testing``.
-        reason: the reason for the verdict, in a sentence or two.
-        faults: how many faults of each kind were verified.
-        runs: the run folders, relative to the folder of the page.
-        known: the bug reports that explain accepted anomalies.
-        fault_words: the faults in words, with those that the workload caused itself; empty if there were none.
-        assumed: what the valid runs assume or leave unchecked.
-    """
-
-    name: str
-    promise: str
-    attempt: str
-    broken: str
-    verdict: str = WAITING
-    reason: str = ""
-    faults: dict[str, int] = {}
-    runs: list[str] = []
-    known: str = ""
-    fault_words: str = ""
-    assumed: list[str] = []
-
-    @property
-    def shown_verdict(self) -> str:
-        """The verdict for the table, with a remark if the promise held without any fault."""
-        return self.verdict + (_WITHOUT_FAULTS if self.verdict == "holds" and not self.fault_words else "")
-
-    @property
-    def shown_reason(self) -> str:
-        """The reason for the table. For a promise that holds or is still tested, the caveats take its place."""
-        if self.verdict not in ("holds", WAITING):
-            return printable(self.reason, _REASON)
-        calm = "The cluster itself had no faults." if self.fault_words and not self.faults else ""
-        known = f"Apart from what is known: {self.known}." if self.known else ""
-        assumed = (f"{upper_first(printable(phrase, _REASON))}." for phrase in self.assumed)
-        return " ".join(filter(None, (calm, *assumed, known)))
-
-    @property
-    def shown_faults(self) -> str:
-        """The faults in words, or that there were none."""
-        return self.fault_words or ("nothing" if self.verdict == NOT_APPLICABLE else "no faults")
 
 
 class LiveTable(LiveDisplay):
@@ -131,6 +83,6 @@ def headline(rows: Sequence[GuaranteeRow]) -> str:
     else:
         text = f"{len(held)} of {count(len(verdicts), 'promise')} {'holds' if len(held) == 1 else 'hold'}"
     if calm := sum(not row.faults for row in held):
-        text += f", {calm} without faults" if calm < len(held) else _WITHOUT_FAULTS
+        text += f", {calm} without faults" if calm < len(held) else WITHOUT_FAULTS
     untested = verdicts.count(NOT_TESTED)
     return f"{text}; {untested} {NOT_TESTED}" if untested else text

@@ -16,7 +16,7 @@ import jinja2
 import msgspec
 from markupsafe import Markup
 
-from quorumquake.checkers.client_library import CLIENT_CHECKERS
+from quorumquake.checkers.client_library import CLIENT_CHECKERS, NOT_READ_BACK
 from quorumquake.checkers.incidents.diagnosis import node_names
 from quorumquake.checkers.models import is_model
 from quorumquake.checkers.run.outline import LongHistory, compared_reads
@@ -31,9 +31,11 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
+from quorumquake.harness.outcomes.known import entries_of
 from quorumquake.harness.system.parallel import compute_both
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.reports import fault_wording, model_table, wording
+from quorumquake.reports.bug_links import with_bug_links
 from quorumquake.reports.explorer.embed import build_explorer
 from quorumquake.reports.explorer.payload import PARALLEL_ENTRIES
 from quorumquake.reports.leaders import leader_moves, leader_terms, read_leaders
@@ -46,6 +48,7 @@ from quorumquake.reports.long_run import (
     sampled_errors,
     slowest_faults,
 )
+from quorumquake.reports.model_words import CLAIMS
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.operations import OpView, Traces
 from quorumquake.reports.proofs import show_anomalies, show_incidents
@@ -280,7 +283,9 @@ def _environment() -> jinja2.Environment:
         finalize=lambda value: value if isinstance(value, Markup | jinja2.Undefined) else printable(value, _TEXT),
     )
     environment.filters["brief"] = lambda value: printable(value, BRIEF)
+    environment.filters["with_bug_links"] = lambda text, results: with_bug_links(printable(text, _TEXT), results)
     environment.globals.update(
+        CLAIMS=CLAIMS,
         count=count,
         duration=duration,
         edge_class=lambda label: f"edge-{label}" if label in ("ww", "wr", "rw") else "edge-order",
@@ -310,9 +315,9 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview, *, story_l
         outcome = f"was found: {found[0]}" if found else missing
         notes.append((f"Planted bug: {bug.name}.", f"{bug.summary} Seen in {bug.seen_in}. It {outcome}."))
     if results.incidents or story_leads:  # otherwise the summary has it
-        notes += [
-            ("Client library:", each.note) for each in results.verdicts if each.checker in CLIENT_CHECKERS and each.note
-        ]
+        of_client = [each.note for each in results.verdicts if each.checker in CLIENT_CHECKERS]
+        notes += [("Client library:", note) for note in of_client if note and note != NOT_READ_BACK]
+    notes += [("Warning.", warning) for entry in entries_of([results.known]) if (warning := entry.warning())]
     if results.failure:
         notes.append(("The run ended with an error:", results.failure))
     if results.interrupted:

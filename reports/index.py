@@ -12,10 +12,12 @@ from urllib.parse import quote
 
 import msgspec
 
+from quorumquake.checkers.incidents.gist import gist_sentence, with_gist
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.run_folder import (
+    FUZZ_RESULT,
     HISTORY,
     REPORT,
     RESULTS,
@@ -25,17 +27,21 @@ from quorumquake.harness.history.run_folder import (
     read_regular,
     write_whole,
 )
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.reports import wording
 from quorumquake.reports.explorer.embed import inline_script
 from quorumquake.reports.html import render_page
-from quorumquake.reports.many_runs import verdict_of
+from quorumquake.reports.rules import reported_words
 from quorumquake.reports.run_facts import DATE, merged_facts, run_facts
+from quorumquake.reports.run_warnings import warnings_of
 
 INDEX: Final = "index.html"
 _SCRIPT: Final = Path(__file__).parent / "templates" / "index.js"
 _OWN: Final = b'<meta name="generator" content="quorumquake">'
 _VERDICTS: Final = ("anomaly", "failed", "damaged", "unfinished", "interrupted", "unknown", "valid")  # worst first
 _NAME: Final = 60  # characters of a name from a file
+_TEXT: Final = 400  # characters of an explanation or a warning
 
 
 class IndexedRun(msgspec.Struct):
@@ -49,7 +55,7 @@ class IndexedRun(msgspec.Struct):
         about: its seed, its faults and so on.
         anomalies: how many it has of each name.
         advice: the command that writes its report, if that is missing.
-        findings: the first sentence for each class of its incidents.
+        findings: the first sentence for each class of its incidents, and for each rule that is only reported.
         facts: see ``run_facts``.
     """
 
@@ -84,7 +90,8 @@ def write_index(folder: Path, runs: Sequence[RunFolder]) -> Path:
     page = folder / INDEX
     if page.exists() and not _is_own(page):
         raise UsageError(f"{page} exists and is not from quorumquake: move it, or name another folder")
-    write_whole(page, _render(folder.resolve().name, [_read_run(run, folder) for run in runs]).encode())
+    rows = [*(_read_run(run, folder) for run in runs), *_searches_in_lockstep(folder, runs)]
+    write_whole(page, _render(folder.resolve().name, rows).encode())
     return page
 
 
@@ -115,9 +122,35 @@ def _read_run(folder: RunFolder, base: Path) -> IndexedRun:
     run.verdict = verdict_of(results.exit_code) if results.stage == "judged" else "unfinished"
     run.findings = _findings(results)
     run.sentence = next(iter(run.findings.values()), "") or _outcome(results)
+    run.sentence += reported_words(results) + _warnings(results)
+    for each in results.only_reported():
+        sentence = upper_first(printable(each.explanation.removeprefix(f"{each.name}: "), _TEXT))
+        run.findings[f"Broken rule {printable(each.rule, _NAME)}, only reported"] = sentence
     run.anomalies = wording.anomaly_counts(results.counts())
     run.advice = "" if run.link else shlex.join(["quorumquake", "report", str(folder.path)])
     return run
+
+
+def _searches_in_lockstep(base: Path, runs: Sequence[RunFolder]) -> Iterator[IndexedRun]:
+    """Yield a row for each search of ``fuzz --against`` that lies beside these runs, as that of a gate does."""
+    places = {run.path.parent.parent for run in runs if base not in (run.path, run.path.parent)}
+    for file in (file for place in places for file in place.glob(f"fuzz/[0-9]*/{FUZZ_RESULT}")):
+        name = file.parent.relative_to(base).as_posix()
+        row = IndexedRun(name, quote(os.fsencode(f"{name}/{REPORT}")), workload="lockstep")
+        try:
+            result = _read(file, FuzzResult)
+        except UsageError as error:
+            yield msgspec.structs.replace(row, sentence=f"{error}.", workload="fuzz")
+            continue
+        if result.against:
+            row.verdict, row.sentence = verdict_of(result.exit_code), f"{printable(result.headline, _TEXT)}."
+            row.about = printable(f"seed {result.seed}; in lockstep with {result.against}")
+            row.findings = {
+                printable(upper_first(each.title), _TEXT): printable(each.finding.summary, _TEXT)
+                for each in result.listed()
+                if not each.is_accepted
+            }
+            yield row
 
 
 def _read(path: Path, type_: Any) -> Any:
@@ -144,18 +177,24 @@ def _about(spec: dict[str, Any], facts: dict[str, str]) -> str:
 def _findings(results: Results) -> dict[str, str]:
     """Map the heading of each kind of incident to the sentence of its first incident.
 
-    Invalid results without incidents give the heading and description of their first anomaly.
+    Invalid results without incidents give the heading and the gist of their first anomaly.
     """
     anomalies = results.anomalies()
     found: dict[str, str] = {}
     for incident in results.incidents:
         is_other = incident.kind == "other" and incident.anomalies
         heading = wording.describe_anomaly(incident.anomalies[0])[0] if is_other else incident.kind.replace("-", " ")
-        found.setdefault(printable(upper_first(heading), 2 * _NAME), incident.sentence)
+        found.setdefault(printable(upper_first(heading), 2 * _NAME), with_gist(incident, anomalies).sentence)
     if anomalies and not found and results.valid is False:
-        heading, sentence = wording.describe_anomaly(anomalies[0].name)
-        found[heading] = sentence or heading
+        found[wording.describe_anomaly(anomalies[0].name)[0]] = gist_sentence(anomalies[0])
     return found
+
+
+def _warnings(results: Results) -> str:
+    """Return a sentence for each warning of a run, each after a space."""
+    return "".join(
+        f" {upper_first(each.name)}: {printable(each.text, _TEXT).rstrip('.')}." for each in warnings_of(results)
+    )
 
 
 def _outcome(results: Results) -> str:

@@ -7,9 +7,18 @@ from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.outcomes.isolation import (
+    BROKEN,
+    FOUND,
+    NOT_FOUND,
+    NOT_TESTED,
+    UNKNOWN,
+    LevelRow,
+    PredicateRow,
+    Survey,
+)
 from quorumquake.reports.html import render_page
-from quorumquake.reports.isolation import BROKEN, FOUND, NOT_FOUND, NOT_TESTED, UNKNOWN, LevelRow, PredicateRow, Survey
-from quorumquake.reports.terminal import Page
+from quorumquake.reports.text_page import Page
 
 _CAVEAT: Final = "A longer test may find rarer anomalies."
 

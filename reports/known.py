@@ -3,79 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from typing import Final
-
-import msgspec
+from collections.abc import Sequence
 
 from quorumquake.harness.config.toml_file import toml_string
-from quorumquake.harness.core.known import KnownAnomaly, Recognition
-from quorumquake.harness.core.text import count, listed, printable, upper_first
+from quorumquake.harness.core.finding import CRASHES
+from quorumquake.harness.core.rules import BROKEN_RULE
+from quorumquake.harness.core.text import listed, printable
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Results
-
-_EXAMPLE: Final = 600  # characters of an explanation
-
-
-class KnownEntry(msgspec.Struct):
-    """An entry of ``--known`` or a shipped finding, with its numbers of runs and anomalies, and the first explanation.
-
-    A shipped finding also has ``shipped``, with the versions on which we saw it.
-    """
-
-    entry: KnownAnomaly
-    runs: int = 0
-    anomalies: int = 0
-    example: str = ""
-    shipped: Recognition | msgspec.UnsetType = msgspec.UNSET
-
-    @property
-    def name(self) -> str:
-        """The bug report and the anomaly: ``tikv#12345 (server-crash)``."""
-        return f"{printable(self.entry.label, 100)} ({printable(self.entry.anomaly, 60)})"
-
-    @property
-    def covers(self) -> bool:
-        """Whether a run would fail without the entry."""
-        return self.runs > 0 and not self.entry.expired
-
-    def words(self, runs: int) -> str:
-        """Say how many anomalies matched the entry, in how many of ``runs`` runs, and until when it is accepted."""
-        found = count(self.anomalies, "anomaly", "anomalies") + (f" in {self.runs} of {runs} runs" if runs > 1 else "")
-        if self.entry.until:
-            return f"{found}, accepted until {self.entry.until}"
-        link = "" if self.entry.link == self.entry.label else f" ({self.entry.link})"
-        seen = self.shipped.whereabouts if self.shipped else ""
-        if self.shipped and self.shipped.fixed_in:
-            seen += f"; it is fixed in {listed(self.shipped.fixed_in)}"
-        return printable(f'{found}, accepted by --only-new as "{self.entry.text}"{link}{seen}', _EXAMPLE)
-
-    def warning(self) -> str:
-        """Say which entry needs attention, and why; empty if it does not."""
-        return f"{self.name} {problem}" if (problem := self.problem()) else ""
-
-    def problem(self) -> str:
-        """Say why the entry needs attention; empty if it does not."""
-        if self.entry.expired:
-            end = "so these anomalies fail the run again" if self.runs else "and there was no such anomaly"
-            return f"was accepted until {self.entry.until}, {end}"
-        if not self.runs:
-            return "is accepted, but there was no such anomaly: remove the entry if the bug is fixed"
-        return ""
-
-
-def entries_of(runs: Iterable[Sequence[AcceptedAnomaly]]) -> list[KnownEntry]:
-    """Add up the matches of each ``--known`` entry over several runs, and keep the first example of each."""
-    merged: dict[tuple[str, str, str, str], KnownEntry] = {}
-    for run in runs:
-        for each in run:
-            entry = merged.setdefault((each.anomaly, each.text, each.link, each.until), KnownEntry(each))
-            entry.runs += each.count > 0
-            entry.anomalies += each.count
-            if each.anomalies and not entry.example:
-                text = each.anomalies[0].explanation.removeprefix(f"{each.anomaly}: ")
-                entry.example = printable(upper_first(text), _EXAMPLE)
-                entry.shipped = msgspec.UNSET if each.until else each.anomalies[0].recognition
-    return list(merged.values())
+from quorumquake.harness.outcomes.known import LONGEST_EXAMPLE
 
 
 def known_labels(known: Sequence[AcceptedAnomaly]) -> str:
@@ -94,12 +29,12 @@ def recognition_words(results: Results) -> str:
         return ""
     explained = Counter(each.name for each in anomalies)
     words = ""
-    if new := list(dict.fromkeys(printable(each.name, 60) for each in anomalies if not each.recognised)):
-        words = f" New: {listed(new)}."
     for (name, match), number in recognised.items():
         total = max(explained[name], results.counts().get(name, 0))
         share = f", in {number:,} of {total:,} cases," if number < total else ""
-        words += " " + printable(match.sentence_on(f"The anomaly {name}{share}"), _EXAMPLE)
+        words += " " + printable(match.sentence_on(f"The anomaly {name}{share}"), LONGEST_EXAMPLE)
+    if new := list(dict.fromkeys(printable(each.name, 60) for each in anomalies if not each.recognised)):
+        words += f" Not recognised as a known bug: {listed(new)}."
     return words
 
 
@@ -107,6 +42,7 @@ def draft_entry(name: str, text: str, *, finds_all: bool = True) -> str:
     """Return a TOML entry for ``--known`` that accepts the anomaly ``name`` with this ``text``.
 
     The user must fill in the link and the date. Without ``finds_all``, a comment warns that it may hide others.
+    Another comment warns of a text that names no cause, unlike the panic of a crash or the steps of a program.
     """
     lines = [
         "[[known]]",
@@ -115,6 +51,8 @@ def draft_entry(name: str, text: str, *, finds_all: bool = True) -> str:
         'link = ""   # the bug report',
         'until = ""  # the last day on which you accept it, such as 2027-03-31',
     ]
+    if name == BROKEN_RULE or (name not in CRASHES and "*" in text):
+        lines.insert(0, "# This text describes only a symptom, so the entry also accepts other bugs with that symptom.")
     if not finds_all:
         lines.insert(0, "# This anomaly may hide others, so a run with it becomes unknown, not valid.")
     return "\n".join(lines) + "\n"

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from quorumquake.checkers.client_library import CLIENT_CHECKERS
+from quorumquake.checkers.incidents.gist import with_gist
 from quorumquake.checkers.library.blame import CLIENT_DAMAGE, blames_cluster
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results
@@ -48,8 +49,9 @@ def leading(results: Results) -> Leading:
 
 def with_leading_first(results: Results) -> Results:
     """Return the results with their leading incident as the first one, for a page that lists them all."""
-    first = leading(results).incident
-    return replace(results, incidents=sorted(results.incidents, key=lambda each: each is not first))
+    first, anomalies = leading(results).incident, results.anomalies()
+    ordered = sorted(results.incidents, key=lambda each: each is not first)
+    return replace(results, incidents=[with_gist(each, anomalies) for each in ordered])
 
 
 def _among(incident: Incident, proof: list[Anomaly]) -> list[Anomaly]:

@@ -65,6 +65,7 @@ class OpView(msgspec.Struct):
         facts: what it read and wrote, in short lines.
         value: value of the completion, or of the invocation if there is none, as JSON.
         trace: its trace, if it sent requests to a service.
+        end_index: the index of its completion; None while pending.
     """
 
     position: int
@@ -79,6 +80,7 @@ class OpView(msgspec.Struct):
     value: str
     error: str
     trace: TraceLink | None = None
+    end_index: int | None = None
 
     @property
     def when(self) -> str:
@@ -123,6 +125,7 @@ def _view(
         value=printable(last.value),
         error="" if last.error is None else printable(last.error, 160),
         trace=trace,
+        end_index=None if completion is None else history.number(completion.index),
     )
 
 
@@ -134,6 +137,8 @@ def title_of(op: Op) -> str:
         return printable(f"{op.f} {amount}: {source} {_ARROW} {target}", 60)
     if op.f == "read" and isinstance(value.get("via"), str):
         return f"{'final read' if value.get('final') is True else 'read'} by {_VIA.get(value['via'], value['via'])}"
+    if op.f == "read" and isinstance(op.value, list) and op.value[1:] == [None]:  # null stands for the result
+        return f"read key {printable(op.value[0], 60)}"
     if op.f == "readback" and type(value.get("of")) is int:
         return f"read back T{value['of']}"
     return op.f if is_txn(op) or value or op.value is None else f"{op.f} {printable(op.value, 60)}"

@@ -172,7 +172,7 @@ def draw_faults(axes: Any, kinds: Mapping[str, Sequence[InjectedFault]], length:
         for fault in faults:
             begin, end = fault.start_ns / SECOND, fault.end_ns / SECOND
             face = colour if fault.verified else "none"
-            if fault.lasting:
+            if fault.has_duration:
                 axes.barh(row, end - begin, left=begin, height=0.62, linewidth=1, facecolor=face, edgecolor=colour)
             else:
                 axes.plot([begin], [row], marker="d", color=colour, markerfacecolor=face, markersize=6, linewidth=0)

@@ -6,7 +6,6 @@ import sys
 import time
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable
 from typing import Final, Self, TextIO
 
 from rich.console import Console
@@ -19,17 +18,18 @@ from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import EPOCH, FAIL, HEAL_ALL, INFO, INVOKE, NEMESIS, OK, READBACK, REQUESTS, Op
 from quorumquake.harness.core.text import count, escaped, length, printable
 from quorumquake.harness.core.time import SECOND
+from quorumquake.reports.pace import PLAIN_EVERY_S, Clock, Pace, is_warning
 
 _LIVE_EVERY: Final = 0.1  # seconds between two updates of the live line
-_PLAIN_EVERY: Final = 5.0  # seconds between two plain lines
-_PLAIN_LINES: Final = 60  # after so many, one a minute is enough for the log of a long run
+_PLAIN_LINES: Final = 20  # after so many plain lines, one a minute is enough for the log of a long run
 _PLAIN_LATER: Final = 60.0
 
 
 class LiveLine(Watcher):
     """Counts the operations of a run and shows the numbers, with the active faults and the time left.
 
-    Before and after the operations it shows what the harness does.
+    Before and after the operations it shows what the harness does. Without a terminal it prints at most one line in
+    30 s; ``details`` adds a line for the start of each activity, and one at the end.
 
     Always ``close`` it: the terminal hides its cursor until then.
     """
@@ -38,7 +38,9 @@ class LiveLine(Watcher):
         self,
         time_limit_ns: int,
         stream: TextIO | None = None,
-        now: Callable[[], float] = time.monotonic,
+        now: Clock = time.monotonic,
+        *,
+        details: bool = False,
     ) -> None:
         """Start the line. The limit is by the clock of the run; ``now`` returns real seconds, and paces the updates."""
         self.counts: dict[str, int] = dict.fromkeys((INVOKE, OK, FAIL, INFO), 0)
@@ -56,8 +58,9 @@ class LiveLine(Watcher):
         if console.is_terminal and not console.is_dumb_terminal:
             self._live = Live(console=console, auto_refresh=False, transient=True, redirect_stdout=False)
             self._live.start()
-        self._every = _LIVE_EVERY if self._live else _PLAIN_EVERY
-        self._next = now() + (0 if self._live else _PLAIN_EVERY)
+        self._details = details
+        self._is_closed = False
+        self._pace = Pace(_LIVE_EVERY if self._live else PLAIN_EVERY_S, now)
 
     def observe(self, op: Op) -> None:
         """Count an invocation or a completion, and update the line if it is time to."""
@@ -99,24 +102,30 @@ class LiveLine(Watcher):
 
     def tick(self) -> None:
         """Update the line if it is time to."""
-        if self._now() >= self._next:
+        if not self._is_closed and self._pace.is_due():
             self.refresh()
 
     def refresh(self) -> None:
         """Update the line now."""
-        self._next = self._now() + self._every
+        self._pace.restart()
         if self._live is not None:
             self._live.update(self.line(), refresh=True)
         else:
             self._console.print(self.line(), soft_wrap=True)
             self._lines += 1
-            self._every = _PLAIN_EVERY if self._lines < _PLAIN_LINES else _PLAIN_LATER
+            self._pace.every_s = PLAIN_EVERY_S if self._lines < _PLAIN_LINES else _PLAIN_LATER
 
     def step(self, what: str) -> None:
         """Show the activity ``what`` on the progress line, until the next activity or an operation begins."""
+        if is_warning(what):
+            self.say(what)
+            return
         self._step = what
         self._step_since = self._now()
-        self.refresh()
+        if self._live or self._details:
+            self.refresh()
+        else:
+            self.tick()
 
     def say(self, sentence: str) -> None:
         """Print a sentence above the line."""
@@ -158,14 +167,14 @@ class LiveLine(Watcher):
         return f"{left} s left" if left or not +self._faults else "ending the faults"
 
     def close(self) -> None:
-        """Remove the live line, or print the last plain one. A second call does nothing."""
+        """Remove the live line, or with ``details`` print the last plain one. A second call does nothing."""
         self._step = ""
         if self._live is not None:
             self._live.stop()
             self._live = None
-        elif self._next != float("inf") and self.counts[INVOKE]:
+        elif self._details and not self._is_closed and self.counts[INVOKE]:
             self.refresh()
-        self._next = float("inf")
+        self._is_closed = True
 
 
 class LiveDisplay(ABC):

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Any, Final
 
 from quorumquake.harness.core import reach as rows
 from quorumquake.harness.core.reach import ROWS, Reach
-from quorumquake.harness.core.text import listed, printable, upper_first
+from quorumquake.harness.core.text import count, listed, printable, upper_first
 from quorumquake.harness.core.verdict import Results
 
 _MEANINGS: Final = {
@@ -21,6 +22,7 @@ _MEANINGS: Final = {
     rows.VERSIONS_COLLECTED: "Garbage collection removed an old version from a replica.",
     rows.LOCKS_RESOLVED: "A client committed or rolled back a lock that another one had left.",
 }
+_PLURAL: Final = re.compile(r"(?<=sh)es\b|s\b")
 _LINES: Final = 3  # of the table on a terminal
 _PHRASE: Final = 200  # characters
 
@@ -30,6 +32,11 @@ def row_name(row: str) -> str:
     return row.replace("-", " ")
 
 
+def event_count(row: str, times: int) -> str:
+    """Count the server events of one kind: ``1 flush``, ``2 locks resolved``."""
+    return count(times, _PLURAL.sub("", row_name(row), count=1), row_name(row))
+
+
 def missed_words(reach: Reach, where: str = "") -> str:
     """Name the kinds of server events that a run did not see or could not measure; empty if there are none.
 
@@ -37,6 +44,14 @@ def missed_words(reach: Reach, where: str = "") -> str:
     """
     parts = ((f"Not seen{where}", reach.not_seen()), ("Not measured", reach.not_measured()))
     return " ".join(f"{title}: {', '.join(map(row_name, found))}." for title, found in parts if found)
+
+
+def unseen_words(reach: Reach) -> str:
+    """Name the server events that were not seen or not measured: ``merges; flushes (not measured)``; or empty."""
+    if len(reach.not_measured()) == len(ROWS):
+        return "what the servers did, because it was not measured"
+    unseen, unmeasured = (", ".join(map(row_name, found)) for found in (reach.not_seen(), reach.not_measured()))
+    return "; ".join(filter(None, (unseen, unmeasured and f"{unmeasured} (not measured)")))
 
 
 def missed_line(results: Results) -> str:

@@ -3,134 +3,23 @@
 from __future__ import annotations
 
 import shlex
+from collections import Counter
+from collections.abc import Iterator
 
-import msgspec
-
-from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.known import Recognition, link_label
-from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
-from quorumquake.reports.findings import ListedFinding, add_finding_lines
-from quorumquake.reports.known import KnownEntry
+from quorumquake.harness.outcomes.known import KnownEntry
+from quorumquake.harness.outcomes.listed import ListedFinding
+from quorumquake.harness.outcomes.rounds import RoundsFinding, RoundsSummary, SharedTrait
+from quorumquake.harness.outcomes.trial import verdict_counts
+from quorumquake.reports.findings import add_finding_lines, add_finding_notices, add_known_notices, add_leading_finding
+from quorumquake.reports.first_screen import REST, REST_WITHOUT_REPORT, FirstScreen, fault_totals, some_of
 from quorumquake.reports.search_overview import SearchOverview
-from quorumquake.reports.search_progress import RoundProgress, trend, workload_shares
-from quorumquake.reports.terminal import Page
-
-
-class SharedTrait(msgspec.Struct, frozen=True):
-    """Something that all rounds of a finding have, such as ``--commit async``, and how many valid rounds have it."""
-
-    trait: str
-    valid_rounds: int
-
-
-class LeftOut(msgspec.Struct, frozen=True):
-    """The trigger of a known bug, which a search with ``--only-new`` does not test.
-
-    Attributes:
-        trigger: what the search leaves out, as a phrase.
-        finding: the id of the bug. The other fields are as in its ``Recognition``.
-    """
-
-    trigger: str
-    finding: str
-    title: str
-    link: str
-    fixed_in: tuple[str, ...] = ()
-
-    @property
-    def phrase(self) -> str:
-        """The trigger, and the bug in short: ``the change feed (tikv#18498, fixed in v8.5.4)``."""
-        name = self.finding if (label := link_label(self.link)) == self.link else label
-        return f"{self.trigger} ({name}{f', fixed in {listed(self.fixed_in)}' if self.fixed_in else ''})"
-
-
-class RoundsFinding(msgspec.Struct, frozen=True):
-    """An anomaly, a broken rule, an error or a reason for an unknown verdict, with the rounds that had it.
-
-    Attributes:
-        name: the name of the anomaly, or ``failed`` or ``unknown``.
-        summary: the explanation from one round; if possible, one whose folder was kept.
-        rounds: the numbers of the rounds.
-        scenario: the path of the scenario or the program that repeats that round; empty if there is none.
-        repeat: the command that runs it.
-        report: the path of that round's report; empty if there is none.
-        folders: the run folders that were kept.
-        signature: distinguishes it from other findings with the same name.
-        folder: the folder with the evidence of the explained round or program; empty if there is none.
-        recognised: the bug of docs/findings.md that it matches or resembles.
-        compared: the number of valid rounds that could have had it, and did not.
-        harm: for a new broken rule, a sentence on whether the search has shown its harm.
-    """
-
-    name: str
-    code: ExitCode
-    summary: str
-    rounds: list[int]
-    shared: list[SharedTrait]
-    scenario: str
-    repeat: str
-    report: str
-    folders: list[str]
-    signature: str
-    folder: str
-    recognised: Recognition | None
-    compared: int = 0
-    harm: str = ""
-
-    def listed(self) -> ListedFinding:
-        """Return it as an entry of the list of findings."""
-        program = self.scenario if self.scenario.endswith(".json") else ""
-        text = f"{self.summary} {self.harm}".rstrip()
-        only_reported = self.name in (BROKEN_RULE, LOST_LOCK) and self.code == ExitCode.VALID
-        finding = Finding(self.name, self.signature, text, program, (), self.recognised, only_reported)
-        return ListedFinding(finding, self.code, f"in {count(len(self.rounds), 'round')}", self.repeat, self.folder)
-
-
-class RoundsSummary(msgspec.Struct, frozen=True):
-    """The totals and findings of all rounds of a search.
-
-    Attributes:
-        verdicts: the number of rounds with each verdict.
-        testing_s: the time during which the rounds had operations.
-        overhead_s: their time for starting and stopping clusters, and for checks and reports.
-        states: the number of different states that they reached.
-        reached: how often the servers did each thing that was measured.
-        faults: the number of verified faults, by kind and trigger.
-        untested: the nemeses to draw from that had no verified fault in any round with a verdict.
-        interrupted: whether a signal ended the search.
-        recorded_rounds: how many rounds have recorded the messages between their stores.
-        messages: the number of these messages.
-        rule_checks: how many cases of the rules they have decided.
-        progress: the rounds in the order in which they ended, each with the number of states that it added.
-        report: the path of the search's page; empty if there is none.
-        left_out: the triggers of known bugs that no round had, because of ``--only-new``.
-    """
-
-    folder: str
-    seed: int
-    exit_code: ExitCode
-    rounds: int
-    verdicts: dict[str, int]
-    testing_s: float
-    overhead_s: float
-    states: int
-    reached: dict[str, int]
-    faults: dict[str, int]
-    untested: list[str]
-    findings: list[RoundsFinding]
-    known: list[KnownEntry]
-    interrupted: bool
-    recorded_rounds: int = 0
-    messages: int = 0
-    rule_checks: int = 0
-    progress: list[RoundProgress] = []
-    report: str = ""
-    left_out: list[LeftOut] = []
+from quorumquake.reports.search_progress import trend, workload_shares
+from quorumquake.reports.text_page import Page
 
 
 def round_numbers(numbers: list[int]) -> str:
@@ -140,7 +29,8 @@ def round_numbers(numbers: list[int]) -> str:
 
 def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     """Return the verdict of a search, its findings including the accepted ones, and what it has tested."""
-    verdicts = listed([f"{number:,} {verdict}" for verdict, number in sorted(summary.verdicts.items(), reverse=True)])
+    ranked = sorted(summary.findings, key=lambda each: each.listed().rank)
+    verdicts = verdict_counts(summary.verdicts, [each.name for each in ranked if each.code == ExitCode.ANOMALY])
     headline = f"{count(summary.rounds, 'round')} in Docker: {verdicts}" if summary.rounds else "No round has ended"
     findings = [each.listed() for each in summary.findings] + [_accepted(each) for each in summary.known if each.covers]
     facts = {}
@@ -157,9 +47,28 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     if any(untested):
         facts["untested"] = "; ".join(filter(None, untested))
     known = [_totals(each) for each in summary.known]
+    notes = [*_known_notes(summary), *(("shared", _shared_words(each)) for each in ranked if each.shared)]
     return SearchOverview(
-        summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known, summary.progress
+        summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known, summary.progress, notes
     )
+
+
+def _known_notes(summary: RoundsSummary) -> Iterator[tuple[str, str]]:
+    """Yield a label and a text for each accepted bug that showed, and for each entry that needs attention."""
+    for entry in summary.known:
+        if entry.covers:
+            yield "known", f"{entry.name}: {entry.words(summary.rounds)}"
+        if warning := entry.warning():
+            yield "warning", warning
+
+
+def _shared_words(finding: RoundsFinding) -> str:
+    traits = listed([_trait_words(finding, each) for each in finding.shared])
+    return f"All rounds with {finding.name} had this, which is unlikely by chance: {traits}"
+
+
+def _trait_words(finding: RoundsFinding, shared: SharedTrait) -> str:
+    return f"{shared.trait} (in {shared.valid_rounds} of {count(finding.compared, 'valid round')})"
 
 
 def _rule_totals(summary: RoundsSummary) -> str:
@@ -179,8 +88,36 @@ def _totals(known: KnownEntry) -> AcceptedAnomaly:
     return AcceptedAnomaly.of(known.entry, known.anomalies, [example] if known.example else [])
 
 
-def rounds_text(summary: RoundsSummary) -> str:
+def rounds_text(summary: RoundsSummary, *, details: bool = False) -> str:
     """Return the verdicts and findings of a search, what it has tested, and the command that continues it."""
+    return _in_full(summary) if details else _in_short(summary)
+
+
+def _in_short(summary: RoundsSummary) -> str:
+    overview = rounds_overview(summary)
+    screen = FirstScreen(overview.headline, summary.exit_code)
+    add_leading_finding(screen, overview.findings, summary.exit_code)
+    add_finding_notices(screen, overview.findings)
+    add_known_notices(screen, summary.known, "round")
+    if summary.testing_s:
+        workloads = [name for name, _ in Counter(each.workload for each in summary.progress).most_common()]
+        screen.fact("tested", some_of(workloads, f"{length(round(summary.testing_s * SECOND))} of "))
+        screen.fact("faults", fault_totals(summary.faults))
+        screen.optional("progress", trend(summary.progress) if summary.progress else "")
+        screen.optional("rules", _rule_totals(summary) if summary.messages else "")
+    screen.fact("not tested", some_of(summary.untested))
+    if summary.left_out:
+        screen.fact("not tested", f"{count(len(summary.left_out), 'trigger')} of known bugs, because of --only-new")
+    screen.verbatim("report", summary.report)
+    screen.verbatim("continue", _resume_command(summary))
+    return screen.text(REST if summary.report else REST_WITHOUT_REPORT)
+
+
+def _resume_command(summary: RoundsSummary) -> str:
+    return f"quorumquake explore --resume {shlex.quote(summary.folder)}"
+
+
+def _in_full(summary: RoundsSummary) -> str:
     overview = rounds_overview(summary)
     page = Page()
     page.verdict(f"{overview.headline} (exit code {int(summary.exit_code)})", summary.exit_code)
@@ -189,18 +126,13 @@ def rounds_text(summary: RoundsSummary) -> str:
         page.blank()
         _add_finding(page, finding)
     page.blank()
-    for entry in summary.known:
-        if entry.covers:
-            page.entry("known", f"{entry.name}: {entry.words(summary.rounds)}")
-        if warning := entry.warning():
-            page.entry("warning", warning)
-    for name, text in overview.facts.items():
+    for name, text in (*_known_notes(summary), *overview.facts.items()):
         page.entry(name, text)
     if summary.progress:
         page.entry("progress", trend(summary.progress))
     if summary.report:
         page.verbatim("report", summary.report)
-    page.verbatim("continue", f"quorumquake explore --resume {shlex.quote(summary.folder)}")
+    page.verbatim("continue", _resume_command(summary))
     return page.text().rstrip("\n")
 
 
@@ -213,7 +145,7 @@ def _add_finding(page: Page, finding: RoundsFinding) -> None:
     if finding.shared:
         page.add("All these rounds had this, which is unlikely by chance:", indent=2)
         for each in finding.shared:
-            page.add(f"{each.trait} (in {each.valid_rounds} of {count(finding.compared, 'valid round')})", indent=4)
+            page.add(_trait_words(finding, each), indent=4)
     if finding.repeat:
         page.verbatim("  repeat", finding.repeat)
     if finding.report:

@@ -18,10 +18,13 @@ def rule_totals(rules: RuleResults) -> str:
     """Return one short line: ``none broken in 900 checks of 2,000 messages; 1 gap``."""
     broken = len({each.rule for each in rules.broken})
     words = f"{broken or 'none'} broken in {count(rules.checked, 'check')} of {count(rules.messages, 'message')}"
-    parts = [words if rules.checked or broken else "none checked"]
-    parts += [f"{len(rules.left_out)} left out"] if rules.left_out else []
-    parts += [count(len(rules.gaps), "gap")] if rules.gaps else []
-    return "; ".join(parts)
+    return "; ".join([words if rules.checked or broken else "none checked", *rule_limits(rules)])
+
+
+def rule_limits(rules: RuleResults) -> list[str]:
+    """Count the rules that the check left out, and the gaps in the record; empty if the check was complete."""
+    left_out = [f"{len(rules.left_out)} left out"] if rules.left_out else []
+    return [*left_out, count(len(rules.gaps), "gap")] if rules.gaps else left_out
 
 
 def reported_words(results: Results) -> str:

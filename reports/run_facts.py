@@ -45,6 +45,16 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
     return {name: fact for name, fact in facts.items() if fact}
 
 
+def tested_build(folder: RunFolder) -> str:
+    """Return the seed of a run, and the servers that it has tested if they are real: ``seed 7, on TiKV 8.5.4``."""
+    spec = read_if_sound(folder.spec, dict[str, Any]) or {}
+    about = _table(spec.get("description"))
+    versions = sorted({each.lstrip("v") for each in store_versions(about.get("stores")) if each})
+    tikv = f"TiKV {listed(versions)}" if versions and about.get("kind") != "simulated" else ""
+    servers = about.get("server") or tikv
+    return ", ".join(filter(None, (f"seed {spec['seed']}" if "seed" in spec else "", servers and f"on {servers}")))
+
+
 def merged_facts(runs: Iterable[Mapping[str, str]]) -> dict[str, str]:
     """Merge the report headers of several runs: the dates into a range, other distinct values joined by ``;``."""
     found: dict[str, dict[str, None]] = {}

@@ -4,113 +4,46 @@ from __future__ import annotations
 
 import shlex
 import time
-from pathlib import Path
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-import msgspec
 from rich.table import Table
 from rich.text import Text
 
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.text import count, listed, printable
-from quorumquake.reports.findings import ListedFinding, add_finding_lines
-from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.outcomes.listed import ListedFinding
+from quorumquake.harness.outcomes.simulated import SearchSummary
+from quorumquake.reports.findings import add_finding_lines, add_finding_notices, add_leading_finding
+from quorumquake.reports.first_screen import REST, REST_WITHOUT_REPORT, FirstScreen, some_of
+from quorumquake.reports.pace import PLAIN_EVERY_S, Clock, Pace
 from quorumquake.reports.progress import LiveDisplay
 from quorumquake.reports.search_overview import SearchOverview
-from quorumquake.reports.terminal import Page
+from quorumquake.reports.text_page import Page
 
 _LIVE_EVERY_S: Final = 0.5
-_PLAIN_EVERY_S: Final = 10.0
 _TEXT: Final = 1_000  # characters of an explanation
 
 
-class SearchFinding(msgspec.Struct):
-    """An anomaly or an error, with the first run that had it.
-
-    Attributes:
-        name: the anomaly, or what failed.
-        number: the number of the run in the search, from 1.
-        command: repeats the run.
-        report: the path of its report; empty if there is none.
-        runs: how many runs had it.
-    """
-
-    name: str
-    number: int
-    code: ExitCode
-    summary: str
-    command: str
-    report: str = ""
-    runs: int = 1
-
-    def listed(self) -> ListedFinding:
-        """Return it as an entry of the list of findings."""
-        folder = str(Path(self.report).parent) if self.report else ""
-        where = f"in {count(self.runs, 'run')}"
-        return ListedFinding(Finding(self.name, "", self.summary), self.code, where, self.command, folder)
-
-
-class SearchSummary(msgspec.Struct):
-    """What a search has found so far.
-
-    Attributes:
-        verdicts: the number of runs with each verdict.
-        operations: how many operations clients began in all runs.
-        unknown: how many of them had an unknown outcome.
-        reached: in how many runs the cluster reached each state.
-        interrupted: whether a signal ended the search.
-        folder: the folder of the search; empty if it could not be made.
-    """
-
-    workload: str
-    seed: int
-    runs: int = 0
-    verdicts: dict[str, int] = {}
-    operations: int = 0
-    unknown: int = 0
-    reached: dict[str, int] = {}
-    findings: list[SearchFinding] = []
-    interrupted: bool = False
-    folder: str = ""
-
-    def add(self, outcome: RunOutcome) -> None:
-        """Add a run to the totals. Each rare state that it reached counts once."""
-        self.runs += 1
-        self.verdicts[outcome.verdict] = self.verdicts.get(outcome.verdict, 0) + 1
-        self.operations += int(outcome.measures.get("operations", 0))
-        self.unknown += int(outcome.measures.get("unknown", 0))
-        for state in outcome.states or ():
-            self.reached[state] = self.reached.get(state, 0) + 1
-
-    def headline(self) -> str:
-        """Return the numbers of runs and states in one line."""
-        verdicts = listed([f"{number:,} {verdict}" for verdict, number in sorted(self.verdicts.items(), reverse=True)])
-        states = f"{len(self.reached)} of {len(STATES)} rare states"
-        return f"{count(self.runs, 'run')}: {verdicts or 'none'}; {states}"
-
-
 class LiveSearch(LiveDisplay):
-    """Shows the numbers on standard error: a table on a terminal, elsewhere a line every ten seconds."""
+    """Shows the numbers on standard error: a table on a terminal, elsewhere a line every 30 s."""
 
-    def __init__(self, summary: SearchSummary) -> None:
+    def __init__(self, summary: SearchSummary, now: Clock = time.monotonic) -> None:
         super().__init__(stays=False)
         self._summary = summary
         self._earlier = summary.runs
-        self._began = time.monotonic()
-        self._every = _LIVE_EVERY_S if self._console.is_terminal else _PLAIN_EVERY_S
-        self._next = self._began + self._every
+        self._now = now
+        self._began = now()
+        self._pace = Pace(_LIVE_EVERY_S if self._console.is_terminal else PLAIN_EVERY_S, now)
 
     def tick(self) -> None:
         """Show the current numbers if it is time to."""
-        now = time.monotonic()
-        if now >= self._next and self._summary.runs:
-            self._next = now + self._every
+        if self._summary.runs and self._pace.is_due():
             self._show(f"{self._summary.headline()}; {self._speed()}")
 
     def _speed(self) -> str:
-        return f"{(self._summary.runs - self._earlier) / max(time.monotonic() - self._began, 0.001):.1f} runs a second"
+        return f"{(self._summary.runs - self._earlier) / max(self._now() - self._began, 0.001):.1f} runs a second"
 
     def _table(self) -> Table:
         summary = self._summary
@@ -124,10 +57,49 @@ class LiveSearch(LiveDisplay):
         return table
 
 
+def search_screen(summary: SearchSummary, code: ExitCode, report: str) -> str:
+    """Return the outcome of a search in short. ``report`` is the path of its page; empty if it has none."""
+    screen = _screen(
+        summary, code, [each.listed() for each in summary.findings], f"{summary.workload}, seed {summary.seed}"
+    )
+    screen.fact("not seen", some_of([state for state in STATES if state not in summary.reached]))
+    screen.verbatim("report", report)
+    screen.verbatim("continue", summary.folder and _resume_command(summary))
+    return screen.text(REST if report else REST_WITHOUT_REPORT)
+
+
+def soak_screen(summary: SearchSummary, code: ExitCode, workloads: Mapping[str, bool], totals: str) -> str:
+    """Return the outcome of ``soak`` in short. ``workloads`` says of each one whether it had a run."""
+    findings = [each.listed()._replace(where=f"in run {each.number:,}") for each in summary.findings]
+    screen = _screen(summary, code, findings, some_of([name for name, has_run in workloads.items() if has_run]))
+    screen.fact("not tested", some_of([name for name, has_run in workloads.items() if not has_run]))
+    screen.fact("tally", totals)
+    return screen.text("")
+
+
+def _screen(summary: SearchSummary, code: ExitCode, findings: Sequence[ListedFinding], tested: str) -> FirstScreen:
+    """Begin the first screen of runs in memory: the verdict, the findings, and how hard the runs have tested."""
+    screen = FirstScreen(summary.headline(), code)
+    add_leading_finding(screen, findings, code)
+    add_finding_notices(screen, findings)
+    screen.fact("tested", tested)
+    screen.fact("operations", _operation_words(summary))
+    screen.fact("reached", summary.state_count())
+    return screen
+
+
+def _operation_words(summary: SearchSummary) -> str:
+    return f"{summary.operations:,}, of which {summary.unknown:,} had an unknown outcome"
+
+
+def _resume_command(summary: SearchSummary) -> str:
+    return f"quorumquake explore --resume {shlex.quote(summary.folder)}"
+
+
 def search_text(summary: SearchSummary) -> str:
-    """Return the findings, and how often the cluster reached each rare state."""
+    """Return all findings, and how often the cluster reached each rare state."""
     page = Page()
-    page.add(summary.headline(), style="bold red" if summary.findings else "green")
+    page.add(f"{summary.headline()}; {summary.state_count()}", style="bold red" if summary.findings else "green")
     add_finding_lines(page, [each.listed() for each in summary.findings])
     for finding in summary.findings:
         page.blank()
@@ -141,15 +113,17 @@ def search_text(summary: SearchSummary) -> str:
     for state, text in STATES.items():
         page.add(f"{summary.reached.get(state, 0):>7,}  {text}", indent=2)
     if summary.folder:
-        page.verbatim("continue", f"quorumquake explore --resume {shlex.quote(summary.folder)}")
+        page.verbatim("continue", _resume_command(summary))
     return page.text().rstrip("\n")
 
 
 def search_overview(summary: SearchSummary, code: ExitCode) -> SearchOverview:
     """Return what the page and CI systems show of a simulated search that has this exit code."""
+    reached = [f"{STATES.get(state, state)}: {count(runs, 'run')}" for state, runs in summary.reached.items()]
     facts = {
         "workload": f"{summary.workload}, on the simulated cluster",
-        "operations": f"{summary.operations:,}, of which {summary.unknown:,} had an unknown outcome",
+        "operations": _operation_words(summary),
+        "reached": "; ".join(reached) or "no rare state",
         "untested": ", ".join(state for state in STATES if state not in summary.reached) or "no rare state",
     }
     findings = [each.listed() for each in summary.findings]

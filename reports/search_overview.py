@@ -8,15 +8,17 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
-from quorumquake.harness.core.errors import ExitCode, worst_code
+from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, describe, worst_code
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.run_folder import REPORT, write_whole
-from quorumquake.reports.findings import ListedFinding, new_first
+from quorumquake.harness.outcomes.listed import ListedFinding, new_first
+from quorumquake.harness.outcomes.rounds import RoundProgress
+from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.reports.console import say
 from quorumquake.reports.html import render_page
 from quorumquake.reports.index import INDEX, find_runs, write_index
-from quorumquake.reports.many_runs import RunOutcome
-from quorumquake.reports.search_progress import RoundProgress, progress_section
+from quorumquake.reports.search_progress import progress_section
 
 
 class SearchOverview(NamedTuple):
@@ -27,6 +29,7 @@ class SearchOverview(NamedTuple):
         facts: further lines, by their labels.
         known: the entries of ``--known``, with what they have accepted in all trials.
         progress: the rounds of a search on real servers.
+        notes: further paragraphs for the page, each with a label.
     """
 
     folder: str
@@ -37,6 +40,7 @@ class SearchOverview(NamedTuple):
     facts: Mapping[str, str]
     known: Sequence[AcceptedAnomaly] = ()
     progress: Sequence[RoundProgress] = ()
+    notes: Sequence[tuple[str, str]] = ()
 
     def outcomes(self) -> dict[str, RunOutcome]:
         """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
@@ -80,3 +84,12 @@ def _report_folder(listed: ListedFinding) -> Path | None:
         return None
     folder = Path(listed.folder).parent if listed.finding.program else Path(listed.folder)
     return folder if os.path.isfile(folder / REPORT) else None  # noqa: PTH113 (it never raises)
+
+
+def write_search_page(overview: SearchOverview) -> str:
+    """Write the page of a search, and return its path; empty after an error, which must not hide the findings."""
+    try:
+        return str(overview.write_page(Path(overview.folder)))
+    except (QuorumquakeError, OSError) as error:
+        say(f"the search has no report: {describe(error)[0]}")
+        return ""

@@ -6,25 +6,13 @@ from collections.abc import Sequence
 from itertools import accumulate
 from typing import Any, Final
 
-import msgspec
 from markupsafe import Markup
 
 from quorumquake.harness.core.text import count
+from quorumquake.harness.outcomes.rounds import RoundProgress
 from quorumquake.reports.plots import INK, OKAY, figure_of
 
 _FEWEST_ROUNDS: Final = 8  # that show a trend
-
-
-class RoundProgress(msgspec.Struct, frozen=True):
-    """One round, and the number of its states that no earlier round of the search had reached."""
-
-    number: int
-    workload: str
-    faults: str
-    verdict: str
-    testing_s: float
-    overhead_s: float
-    new_states: int
 
 
 def trend(rounds: Sequence[RoundProgress]) -> str:

@@ -155,7 +155,7 @@ def _operation(op: OpView, faults: Sequence[InjectedFault]) -> Step:
 def _fault(fault: InjectedFault, faults: Sequence[InjectedFault]) -> list[Step]:
     """Return (time, actor, event, active faults) for a fault's start and end; one row if it was instant or failed."""
     name = fault_names([fault])
-    if fault.error is not None or not fault.lasting:
+    if fault.error is not None or not fault.has_duration:
         what = f"{name} failed" if fault.error is not None else name
         return [(fault.start_ns, "nemesis", what, _faults_at(faults, fault.start_ns, fault.end_ns))]
     others = [each for each in faults if each is not fault]
@@ -166,4 +166,4 @@ def _fault(fault: InjectedFault, faults: Sequence[InjectedFault]) -> list[Step]:
 
 
 def _faults_at(faults: Sequence[InjectedFault], begin: int, end: int) -> str:
-    return fault_names([fault for fault in in_force(faults, begin, end) if fault.lasting]) or "none"
+    return fault_names([fault for fault in in_force(faults, begin, end) if fault.has_duration]) or "none"

@@ -15,6 +15,7 @@ from quorumquake.checkers.client_library import (
     NOT_READ_BACK,
     REPEATED_WRITE,
 )
+from quorumquake.checkers.incidents.gist import gist, gist_sentence
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.library.blame import EXCUSED
 from quorumquake.checkers.run.coverage import Coverage
@@ -35,56 +36,8 @@ from quorumquake.reports.statistics import Overview
 
 _NAME: Final = 60  # characters of a name from outside
 _SENTENCE: Final = 600  # characters of a sentence of an incident
+_NEMESES: Final = 3  # that the first line of a run names
 _PHRASE: Final = 300  # characters of an assumption
-
-_LEVELS: Final = {
-    "read-uncommitted": "Transactions never overwrite each other's writes in a cycle",
-    "read-committed": (
-        "A transaction reads only committed data, and only the last version that each other transaction wrote"
-    ),
-    "read-atomic": "A transaction that sees a write of another one sees all of its writes",
-    "snapshot-isolation": (
-        "Every transaction reads from one snapshot, and of two concurrent ones that write the same record at most one "
-        "commits"
-    ),
-    "serializable": "The result is the same as if all transactions had run one after another, in some order",
-}
-_IN_SESSION: Final = "each process sees its own transactions in the order in which it ran them"
-_IN_TIME: Final = "a transaction that ended before another one began comes before it"
-
-CLAIMS: Final = {
-    **{name: f"{sentence}." for name, sentence in _LEVELS.items()},
-    **{f"strong-session-{name}": f"{sentence}; {_IN_SESSION}." for name, sentence in _LEVELS.items()},
-    **{f"strong-{name}": f"{sentence}; {_IN_TIME}." for name, sentence in list(_LEVELS.items())[:3]},
-    "transactional-causal": (
-        "A transaction that sees a write of another one sees all of its writes, and all that this one and its process "
-        "had seen or written before."
-    ),
-    "strong-transactional-causal": (
-        "A transaction sees everything that was committed before it began, and with a write also all that its writer "
-        "had seen."
-    ),
-    "strong-session-snapshot-isolation": (
-        "Every transaction reads from a snapshot with everything that its own process has read or committed before, "
-        "and of two concurrent ones that write the same record at most one commits."
-    ),
-    "strong-snapshot-isolation": (
-        "Every transaction reads from a snapshot with everything that was committed before it began, "
-        "and of two concurrent ones that write the same record at most one commits."
-    ),
-    "strict-serializable": (
-        "Every transaction takes effect at one moment between its start and its end, as if all transactions ran one "
-        "after another."
-    ),
-    "linearizable": "Every operation takes effect at one moment between its start and its end.",
-    "sequential": "All operations happen in one order, which keeps the order of the operations of each process.",
-    "causal": "A process that has seen a write has also seen everything that the writer had seen or written before it.",
-    "eventual": "After the last write, all reads of a record return the same value, and no overwritten one.",
-    "monotonic-reads": "A process never reads an older value than it has read before.",
-    "monotonic-writes": "A process that sees a write also sees the earlier writes of the same writer.",
-    "read-your-writes": "A process sees its own writes.",
-    "writes-follow-reads": "A process that sees a write also sees what the writer had read before it.",
-}
 
 
 def describe_anomaly(name: str) -> tuple[str, str]:
@@ -108,7 +61,7 @@ def _verdict_words(results: Results) -> str:
     where = tested_cluster(results.cluster)
     found = results.anomalies()
     if results.valid is False:
-        what = incident_words(results) or (found and lower_first(describe_anomaly(leading_anomaly(results).name)[0]))
+        what = incident_words(results) or (found and anomaly_headline(leading_anomaly(results)))
         return f"Anomaly found{where}" + (f": {what}" if what else "")
     if _client_note(results) and not _reasons(results):
         verdict = f"Valid{where}, except for" if results.valid is True else f"Client anomaly{where}:"
@@ -116,6 +69,13 @@ def _verdict_words(results: Results) -> str:
     if results.valid is True and (known := known_labels(results.known)):
         return f"Valid{where}, apart from what is known: {known}"
     return f"Valid: no anomaly found{where}" if results.valid is True else f"Unknown: the run{where} proves nothing"
+
+
+def anomaly_headline(anomaly: Anomaly) -> str:
+    """Name an anomaly, and say what happened where: ``stalled region. Region 4 did not serve for 12 s ...``."""
+    if anomaly.name == "server-crash":  # its heading would only repeat the verb
+        return gist(anomaly)
+    return f"{lower_first(describe_anomaly(anomaly.name)[0])}. {upper_first(gist(anomaly))}"
 
 
 def incident_words(results: Results) -> str:
@@ -150,7 +110,9 @@ def incident_summary(results: Results) -> str:
     first = leading(results).incident
     if first is None:
         return ""
-    proved = first.details if incident_words(results) else [first.sentence, *first.details]
+    anomaly = leading(results).anomaly
+    is_in_headline = incident_words(results) or (anomaly and first.sentence == gist_sentence(anomaly))
+    proved = first.details if is_in_headline else [first.sentence, *first.details]
     return " ".join(filter(None, (*(printable(each, _SENTENCE) for each in proved), coincidence_words(first))))
 
 
@@ -168,8 +130,12 @@ def tested_cluster(cluster: str) -> str:
 
 def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> str:
     """Explain the verdict in a sentence or two. With ``names_faults``, a valid or unknown one counts the faults."""
-    words = _outcome_words(results, seen, names_faults=names_faults)
-    return words + origin_words(results) + recognition_words(results) + reported_words(results)
+    return _outcome_words(results, seen, names_faults=names_faults) + remarks(results)
+
+
+def remarks(results: Results) -> str:
+    """Return sentences on who is to blame, on known bugs, and on rules that fail nothing, each after a space."""
+    return origin_words(results) + recognition_words(results) + reported_words(results)
 
 
 def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> str:
@@ -205,6 +171,15 @@ def _never_verified_words(results: Results) -> str:
     """Return a space and a sentence that names the nemeses without a verified fault; empty if there are none."""
     names = [printable(name, _NAME) for name in results.details_of(Coverage.name).get(NEVER_VERIFIED, ())]
     return f" No fault of {either(names)} was verified, so the verdict does not cover that." if names else ""
+
+
+def planned_faults(nemeses: Sequence[str], *, details: bool) -> str:
+    """Name the nemeses for the first line of a run or a search. Without ``details``, count all but the first few."""
+    if not nemeses:
+        return "no faults"
+    if details or len(nemeses) <= _NEMESES + 1:
+        return f"faults: {', '.join(nemeses)}"
+    return f"faults: {', '.join(nemeses[:_NEMESES])} and {len(nemeses) - _NEMESES} more"
 
 
 def left_out_words(names: Sequence[str]) -> str:

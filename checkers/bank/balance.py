@@ -169,7 +169,7 @@ class _BalanceReads:
         return self.sum_up(total)
 
     def missing_money_of_closed(self, half: list[HalfCommit], temporary: Longs, expected: Longs) -> Longs:
-        """Return for each read how much partially applied commits change its total through accounts that it lacks.
+        """Return for each read how much partially applied commits change the total in accounts that the read lacks.
 
         Such an account was closed, so no version shows whether the read saw the commit, and the order in time decides.
         If both ran at the same time, the sum of the read decides.
@@ -287,7 +287,7 @@ def _explain_refusal(asked: Any, done: Any) -> str:
 
 
 class RecordedBalance:
-    """``TotalBalance`` if the set-up is unknown: the total is that of ``--total`` or of the first versions."""
+    """Checks a bank with an unknown set-up. The expected total comes from ``--total`` or from the first versions."""
 
     name = TotalBalance.name
 

@@ -30,7 +30,7 @@ _NAMED: Final = 3  # other reads in an explanation
 
 
 class BalanceConflict(NamedTuple):
-    """A read, the reads that it contradicts, and an account that shows it by itself, if there is one."""
+    """A read that contradicts other reads. ``account`` is set if the balance of one account proves the conflict."""
 
     read: int
     others: list[int]

@@ -76,7 +76,7 @@ class Commits:
         return True
 
     def conclude(self, outcome: Outcome) -> None:
-        """Note what a client was told. The feed may have been faster."""
+        """Record the outcome that a client saw. The feed may already have sent the transaction."""
         txn = self._txns.get(outcome.start_ts)
         if txn is None:
             return
@@ -155,7 +155,7 @@ class Commits:
 
 
 def report_missing(writes: list[Write], subscriptions: Iterable[Subscription], found: Findings) -> None:
-    """Report each write that a subscription of its key had not delivered when its resolved timestamp passed it."""
+    """Report each write that a subscription had not delivered when the resolved timestamp passed the commit."""
     by_key: defaultdict[str, list[Write]] = defaultdict(list)
     for write in writes:
         by_key[write.key].append(write)

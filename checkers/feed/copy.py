@@ -54,7 +54,7 @@ class Money:
 
 
 class Copy:
-    """What a consumer of the feed has. It collects steps in any order, and ``replay`` carries them out.
+    """The copy of the data that a feed's consumer keeps. ``replay`` carries out the steps, which come in any order.
 
     Attributes:
         ts: the timestamp that it has reached.

@@ -29,7 +29,7 @@ class Findings(FoundAnomalies):
             self._origins.append((start_ts, time_ns))
 
     def link(self, history: History) -> None:
-        """Give each anomaly its time, and its operation if this history has it."""
+        """Give each anomaly a time, and the operation of its transaction if ``history`` has that operation."""
         wanted = {start_ts for start_ts, _ in self._origins}
         ops: dict[int, list[int]] = {}
         for op in history.ops() if wanted else ():

@@ -102,7 +102,7 @@ class Digraph:
         return depth_first_order(self._matrix, start, return_predecessors=False)
 
     def leads_to(self, vertex: int) -> Mask:
-        """Mark the vertices with an edge to this one."""
+        """Mark the vertices with an edge to ``vertex``."""
         found = np.zeros(self._size, bool)
         found[self._sources()[self.indices == vertex]] = True
         return found

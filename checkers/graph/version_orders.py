@@ -201,7 +201,7 @@ class Windows:
         return Edges(reader[stale], writer[done[chain[stale]]])
 
     def _draw_in(self, step: Callable[[], None], times: int = 1) -> None:
-        """Call ``step`` so many ``times``; it narrows the time range in which each transaction may have taken effect.
+        """Repeat ``step``, which narrows the time range in which each transaction may have taken effect.
 
         A range that becomes empty is restored, so that it does not spoil the others.
         """

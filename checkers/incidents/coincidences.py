@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.harness.core.text import count, listed, printable
+from quorumquake.checkers.incidents.raft_scope import relay_words
+from quorumquake.harness.core.text import count, listed, printable, upper_first
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.fault_table import kind_row
+from quorumquake.harness.history.fault_table import WHILE_HELD, kind_row
 from quorumquake.harness.history.faults import InjectedFault, in_force
 
 _NAMED: Final = 3  # faults, or nodes of one
@@ -51,7 +52,12 @@ def fault_sentence(fault: InjectedFault) -> str:
         return f"The {named} {'lasted' if fault.lasting else 'happened'} {when}{caveat}."
     role = _ROLES.get(str(fault.plan.get("on")), "") if is_one else ""
     was, its = ("was", "its") if is_one else ("were", "their")
-    return template.format(nodes=nodes + role, was=was, its=its, when=when, start=start, span=span) + "."
+    sentence = template.format(nodes=nodes + role, was=was, its=its, when=when, start=start, span=span) + "."
+    if not (relayed := printable(relay_words(fault))):
+        return sentence
+    if "{nodes}" in template:  # the fault also struck a store
+        return f"{sentence.replace(WHILE_HELD, '')} Within that time, the relay {relayed}."
+    return f"{upper_first(span)}, the relay {relayed}."
 
 
 def _template_of(fault: InjectedFault) -> str:

@@ -13,6 +13,7 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents import symptoms
 from quorumquake.checkers.incidents.bank import is_bank, read_bank
 from quorumquake.checkers.incidents.coincidences import coincidences
+from quorumquake.checkers.incidents.gist import gist_sentence
 from quorumquake.checkers.incidents.scans import scan_incidents
 from quorumquake.checkers.incidents.sentences import IncidentNarrator, has_times, keys_of, stores_of
 from quorumquake.checkers.incidents.sources import calls_at, read_versions
@@ -262,9 +263,7 @@ def _general_sentences(anomalies: Sequence[Anomaly], results: Results) -> list[s
     found = [f"The checkers found {count(number, 'such anomaly', 'such anomalies')} in all."] if number > 1 else []
     if entry is None or name == "slow-recovery":
         return [own, *found]
-    if _is_about_money(name):
-        return [entry.sentence, *found, own]
-    return [entry.sentence, *found]
+    return [gist_sentence(anomalies[0]), entry.sentence, *found]
 
 
 def _is_about_money(name: str) -> bool:

@@ -132,7 +132,7 @@ class Causes:
         return anomaly.name == _SLOW_RECOVERY and bool(self._slowing(anomaly, self._spoiled))
 
     def _slowing(self, anomaly: Anomaly, failed: Sequence[int]) -> set[int]:
-        """Return those of some operations that ended after the last fault, if the anomaly is about operations."""
+        """Return the ``failed`` operations that ended after the last fault, if the anomaly is about operations."""
         if "operation" not in anomaly.explanation:
             return set()
         history = self._history

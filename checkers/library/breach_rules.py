@@ -58,7 +58,7 @@ class CommittedLock(Breach, frozen=True, tag="committed-lock"):
 
 
 class SecondLock(Breach, frozen=True, tag="second-lock"):
-    """A key was locked at two values of for_update_ts. Lock requests have failed at those in ``failed_tss``."""
+    """A key was locked at two values of for_update_ts. ``failed_tss`` has the values at which lock requests failed."""
 
     key: str
     first_ts: int
@@ -108,7 +108,7 @@ class AsyncKeys(Breach, frozen=True, tag="async-keys"):
 
 
 class OnePhaseKeys(Breach, frozen=True, tag="one-phase-keys"):
-    """An open one-phase prewrite has ``sent`` so many keys, of those that all prewrites have ``written``."""
+    """An open one-phase prewrite has ``sent`` keys, and all prewrites of its transaction have ``written`` keys."""
 
     sent: int
     written: int

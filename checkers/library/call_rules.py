@@ -34,7 +34,7 @@ class Result(Facts, frozen=True):
 
 
 class Timestamp(Result, frozen=True, tag="timestamp"):
-    """The library has returned the timestamp of this grant. Until it has used the tap, it may bypass it."""
+    """The library has returned the timestamp in ``grant``. Until the library has used the tap, any timestamp passes."""
 
     grant: Grant
     has_used_tap: bool
@@ -130,7 +130,7 @@ class End(Facts, frozen=True, tag="end"):
 
 
 class RawWrite(Facts, frozen=True, tag="raw-write"):
-    """A raw write of a key has returned, after so many ``attempts`` that may have written it."""
+    """A raw write of a key has returned. ``attempts`` counts the requests that may have written the key."""
 
     accuses: ClassVar[str] = WRONG_WRITE
 

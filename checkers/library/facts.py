@@ -13,17 +13,23 @@ import msgspec
 
 
 class Facts(msgspec.Struct, frozen=True, tag_field="rule"):
-    """What an accusation rests on. Each subclass is one rule, and ``accuses`` of the mistakes with one name."""
+    """The recorded facts of one accusation against a client library. Each subclass is one rule.
+
+    ``accuses`` is the name of the anomaly that the rule reports, such as ``protocol-breach``.
+    """
 
     accuses: ClassVar[str]
 
     def judge(self) -> str:
-        """Return the kind of mistake that the facts show, or ``accuses`` if any kind fits; empty if they show none."""
+        """Return the kind of mistake that the facts show, such as ``stale-start``; empty if they show no mistake.
+
+        A rule that does not distinguish kinds returns ``accuses``, which confirms the recorded kind.
+        """
         raise NotImplementedError
 
 
 class Grant(msgspec.Struct, frozen=True):
-    """When PD gave the library the timestamp ``ts``, which it had to ask for after the moment ``needed_after``."""
+    """The moment at which PD gave the library the timestamp ``ts``. A fresh timestamp comes after ``needed_after``."""
 
     ts: int
     granted_at: int  # 0: never, or the tap has forgotten it
@@ -33,7 +39,7 @@ class Grant(msgspec.Struct, frozen=True):
 
     @property
     def is_stale(self) -> bool:
-        """Whether it is certain that PD has not given the timestamp after that moment."""
+        """Whether PD has certainly not given the timestamp after ``needed_after``."""
         if self.granted_at:
             return self.granted_at < self.needed_after
         return self.has_seen_pd and self.forgotten_at <= self.needed_after
@@ -66,5 +72,5 @@ class Fate(msgspec.Struct, frozen=True):
 
     @property
     def proven_tss(self) -> list[int]:
-        """The timestamps at which it has committed, by the stores' answers."""
+        """The timestamps at which the transaction has committed, by the stores' answers."""
         return [*self.commit_tss, *(ts for ts in self.min_commit_tss if 0 < self.async_ts <= ts)]

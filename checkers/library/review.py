@@ -21,7 +21,7 @@ _SHOWN: Final = 200  # characters of a reason
 
 
 def judge_again(mistake: Mistake) -> Mistake | None:
-    """Return an accusation as its facts support it; None if they do not. One without facts stays as it is.
+    """Return the mistake that an accusation's facts show; None if they show none. Without facts, the accusation stays.
 
     Raises:
         msgspec.ValidationError: the facts are malformed, or are for a rule that this version lacks.

@@ -72,7 +72,7 @@ class ProgressChecker:
         if not any(row["region"] and row["served"] for row in details["availability"]):
             doubts.append("no region served a probe")
         details[MEASURED] = (
-            f"{count(details['regions'], 'region')} probed; the longest outage was "
+            f"{count(details['regions'], 'region')} probed; the probes' longest outage was "
             f"{details['longest_outage_ns'] / SECOND:.0f} s, the bound for stalls {begin.bound_ms / 1000:g} s"
         )
         verdict = found.verdict(NAME, doubts[0] if doubts else "", details=details)

@@ -50,7 +50,7 @@ class Circumstances:
         return f"{listed(slow)} did not answer other calls promptly" if slow else ""
 
     def doubt_of_replicas(self, attempt: Attempt) -> str:
-        """Return why the replicas do not confirm that the probes knew the region and its majority; empty if they do."""
+        """Return why the replicas' states cast doubt on the probes' view of the region; empty if they confirm it."""
         states = _states_of(attempt)
         if not any(len(states.keys() & each) for each in self._majorities(attempt)):
             return "no replica of the majority revealed its state"

@@ -11,6 +11,7 @@ change the value, and no read can return a value that was replaced.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 import numpy as np
@@ -21,10 +22,10 @@ from quorumquake.checkers.register.columns import READ, Operations
 from quorumquake.checkers.register.explain import OperationNarrator
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import HistoryLike
-from quorumquake.harness.core.op import HEAL_ALL
+from quorumquake.harness.core.op import HEAL_ALL, REQUESTS
 from quorumquake.harness.core.verdict import Validity, worst
 from quorumquake.harness.history.columns import NEMESIS_CODE
-from quorumquake.harness.history.foreign_faults import meanings
+from quorumquake.harness.history.other_tools import importers
 
 _SHOWN: Final = 6  # reads of an explanation
 
@@ -34,7 +35,7 @@ def eventual(history: HistoryLike, ops: Operations, evidence: FoundAnomalies) ->
 
     Add anomalies to ``evidence``. Return the verdict, and the reason if it is unknown.
     """
-    healed = end_of_faults(history)
+    healed = end_of_faults(history, ignored=REQUESTS)
     if healed is None:
         return "unknown", "a fault was not healed, so there are no final reads"
     keys = len(ops.initial)
@@ -48,6 +49,11 @@ def eventual(history: HistoryLike, ops: Operations, evidence: FoundAnomalies) ->
     final = np.flatnonzero((ops.access == READ) & (ops.invoked > settled[ops.key]))
     if not len(final):
         return "unknown", "no read began after the last write had completed and the last fault was healed"
+    if end_of_faults(history) is None:
+        return (
+            "unknown",
+            "the harness took further steps on the cluster at the end, so no read counts as final",
+        )
     done = _done(ops, writes)
     narrator = OperationNarrator(history, ops)
     verdicts: set[Validity] = set()
@@ -69,16 +75,21 @@ def eventual(history: HistoryLike, ops: Operations, evidence: FoundAnomalies) ->
     return valid, "the final reads returned values of writes with an unknown outcome" if valid == "unknown" else ""
 
 
-def end_of_faults(history: HistoryLike) -> int | None:
-    """The position at which the last fault ended; -1 without faults; None if one is still in force."""
+def end_of_faults(history: HistoryLike, ignored: Collection[str] = ()) -> int | None:
+    """The position of the last nemesis entry if it ends the faults, else None; -1 without such entries.
+
+    Entries of the operations in ``ignored`` do not count.
+    """
     nemesis = np.flatnonzero(history.process == NEMESIS_CODE)
+    skipped = [code for code, name in enumerate(history.f_names) if name in ignored]
+    nemesis = nemesis[~np.isin(history.f[nemesis], skipped)]
     if not len(nemesis):
         return -1
     codes, first = np.unique(history.f[nemesis], return_index=True)
-    means = meanings([history.f_names[code] for code in codes[np.argsort(first)]])
+    names = [history.f_names[code] for code in codes[np.argsort(first)]]
     last = int(nemesis[-1])
     name = history.f_names[history.f[last]]
-    return last if name == HEAL_ALL or means[name] == "end" else None
+    return last if name == HEAL_ALL or importers().ends_fault(name, names) else None
 
 
 def _done(ops: Operations, writes: Longs) -> dict[int, int]:

@@ -142,7 +142,7 @@ class _Config(NamedTuple):
 
 
 class _Memo:
-    """The configurations that were tried. If there are too many, it forgets those of the first half of the events.
+    """The configurations that were tried. A full memo discards those of the first half of the events.
 
     Attributes:
         floor: the first event with all of its configurations. A search that returns to an earlier event must give up,

@@ -83,7 +83,10 @@ class MergeStart(NamedTuple):
 
 
 class ReadIndex(NamedTuple):
-    """The first request with some id, the highest commit before it, and whether it is certainly the first."""
+    """The first recorded request for a read index with one id, and the highest commit before that request.
+
+    ``is_whole`` says that the record cannot have missed an earlier request with the same id.
+    """
 
     request: Message
     commit: Message | None

@@ -41,7 +41,7 @@ class Membership:
         self._lowest: dict[int, int] = {}  # by region, the conf_ver below which ``trim`` has discarded all
 
     def add(self, groups: Mapping[int, Group]) -> Configurations:
-        """Return what snapshots and merges have stated so far, and what each proposed change would make of that."""
+        """Return the configurations that snapshots and merges state, and those that proposed changes would give."""
         changes = [
             (region, logged.entry.command)
             for region, group in groups.items()
@@ -183,7 +183,7 @@ def _obstacles(
 
 
 def last_change_up_to(group: Group, index: int, term: int) -> Logged | None:
-    """Return the last entry up to this one that changes the epoch or shortens the log, if the record has it."""
+    """Return the last recorded entry up to ``index`` that changes the epoch or shortens the log, or None."""
     while logged := group.entries.get((index, term)):
         if logged.entry.command.kind in (*_CHANGES, "compact-log"):
             return logged

@@ -79,7 +79,7 @@ class RegionState:
 
 
 def replay(groups: Mapping[int, Group], logs: Iterable[Iterable[Step]]) -> Iterator[tuple[Step, RegionState]]:
-    """Yield each committed write with the state before it. The caller applies it to the locks and rollbacks."""
+    """Yield each committed write with the region's state before it. The caller applies the write to that state."""
     states: dict[int, RegionState] = defaultdict(RegionState)
     sources: dict[tuple[int, int], RegionState] = defaultdict(RegionState)  # of merges, by region and index
     waiting = {region: sorted(each.claims.values(), key=lambda claim: -claim.index) for region, each in groups.items()}

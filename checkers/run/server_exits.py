@@ -14,20 +14,16 @@ from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
-from quorumquake.harness.history.fault_table import FAILPOINT_PANIC, OUTAGE_KINDS, kinds_where
+from quorumquake.harness.history.fault_table import kind_row, kinds_where
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS, ServerExit
+from quorumquake.harness.history.server_exits import ServerExit
 
 SERVERS: Final = "servers"
 CRASH: Final = "server-crash"
 UNREADABLE: Final = "unreadable-data"
 _OF_DISKS: Final = kinds_where(lambda row: row.disk)
-_FULL_DISK: Final = kinds_where(lambda row: row.disk == "fills")
 _BAD_DISK: Final = kinds_where(lambda row: row.disk in ("hangs", "fills"))  # writes hang or fail
-# For each cause that a log can name, the faults that bring it about. TiKV takes failed writes for a hanging disk, too.
-_EXCUSES: Final = ((DISK_FULL, _FULL_DISK), (DISK_HANGS, _BAD_DISK))
-_DISK_OUTAGES: Final = tuple(kind for kind in _BAD_DISK if kind in OUTAGE_KINDS)
 _MACHINE_FULL: Final = "the machine has "  # begins the reason if the disk below a node's image is full
 _FAILED_WRITE: Final = re.compile(r"Input/output error|Read-?only ?file ?system", re.IGNORECASE)
 _LATE_NS: Final = 10 * SECOND  # a process ends only after its disk has let it go
@@ -46,8 +42,8 @@ class ServerExits:
 
         A crash is no failure if it follows a fault that TiKV does not promise to survive. A server that gives up while
         it starts has not crashed: TiKV does so when PD has no leader, and relies on being started again.
-        ``DiskExits`` and ``DamageExits`` say what faults of disks and files change. A panic at a failpoint that this
-        run has set is a fault.
+        The row of a fault says which exits it excuses; ``DiskExits`` and ``DamageExits`` say what else faults of disks
+        and files change. A panic at a failpoint that this run has set is a fault.
         """
         del context
         faults = faults_of(history)
@@ -57,7 +53,7 @@ class ServerExits:
         ordered = _at_our_failpoints(exits, faults)
         exits = [each for each in exits if each not in ordered or each.restarted is None]
         disks = DiskExits(faults, exits)
-        expected = [each for each in exits if each in ordered or disks.excuses(each) or damage.excuses(each)]
+        expected = [each for each in exits if each in ordered or is_excused(each, faults) or damage.excuses(each)]
         doubted = [each for each in exits if each not in expected and damage.doubts(each)]
         unreadable = [each for each in exits if disks.cannot_start(each) and not damage.excuses(each)]
         rest = [each for each in exits if each not in (*expected, *doubted, *unreadable)]
@@ -101,12 +97,30 @@ def _gravest(ended: ServerExit, damage: DamageExits) -> ServerExit:
     )
 
 
+def is_excused(ended: ServerExit, faults: Sequence[InjectedFault]) -> bool:
+    """Return whether a server has ended during a fault on its node, in a way that the fault's row excuses.
+
+    TiKV often ends before its log has the last line. So some rows also excuse an exit that names no cause.
+    """
+    is_silent = ended.cause == "other" and not ended.out_of_memory and not ended.has_panicked
+    rows = (
+        kind_row(fault.kind)
+        for fault in faults
+        if ended.node in fault.targets and fault.start_ns <= ended.time <= fault.end_ns + _LATE_NS
+    )
+    return not ended.failed_starts and any(
+        (row.excuses_silence and is_silent)
+        or any(words.search(line) for words in row.excuses for line in ended.last_words)
+        for row in rows
+    )
+
+
 def _at_our_failpoints(exits: Sequence[ServerExit], faults: Sequence[InjectedFault]) -> list[ServerExit]:
     """Return the panics whose messages name their store, and a point that a fault of this run has set to panic.
 
     The message proves on which store the point was set. The targets of a fault are only those of its last attempt.
     """
-    plans = [fault.plan.get("points") for fault in faults if fault.kind == FAILPOINT_PANIC]
+    plans = [fault.plan.get("points") for fault in faults if kind_row(fault.kind).excuses_points]
     points = [name for names in plans if isinstance(names, list) for name in names]
     return [each for each in exits if each.failpoint and each.failpoint in points and not each.failed_starts]
 
@@ -126,23 +140,11 @@ def _describe(each: ServerExit, circumstances: str = "") -> str:
 
 
 class DiskExits:
-    """Relates the exits of a run to the faults of disks: which exits they excuse, and which become an anomaly."""
+    """Relates the exits of a run to the faults of disks: which exits are in doubt, and which become an anomaly."""
 
     def __init__(self, faults: Sequence[InjectedFault], exits: Sequence[ServerExit]) -> None:
         self._faults = faults
         self._full = {each.node: each for each in exits if each.cause == "full"}
-
-    def excuses(self, ended: ServerExit) -> bool:
-        """Whether a server has ended during a fault of its own disk, and its last words name that as the cause.
-
-        TiKV often ends before its log has the last line. So an outage of the disk needs none, unless it is a panic.
-        """
-        kinds = [kind for cause, kinds in _EXCUSES if any(map(cause.search, ended.last_words)) for kind in kinds]
-        if ended.cause == "other" and not ended.out_of_memory and not ended.has_panicked:
-            kinds += _DISK_OUTAGES
-        return not ended.failed_starts and any(
-            fault.start_ns <= ended.time <= fault.end_ns + _LATE_NS for fault in self._on(ended.node, kinds)
-        )
 
     def doubts(self, ended: ServerExit) -> bool:
         """Whether the server may not be to blame for a crash, because its disk had filled without a fault.

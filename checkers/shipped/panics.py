@@ -68,7 +68,7 @@ def lost_read_index(anomaly: Anomaly, record: RunRecord) -> bool:
 
 
 def _held_reads(requests: Sequence[TracedRequest], end: int) -> list[TracedRequest]:
-    """Return the follower reads among the requests to a store that it had not answered when it ended."""
+    """Return the follower reads that a store had not answered when the store ended."""
     last_served = max(
         (each.sent for each in requests if each.answer and not _failed(each) and each.answer.time < end),
         default=end - _LONGEST_READ,
@@ -91,7 +91,7 @@ def _failed(request: TracedRequest) -> bool:
 
 
 def wrote_snapshot_to_full_disk(anomaly: Anomaly, record: RunRecord) -> bool:
-    """Return whether a fault had filled the store's disk, and its log blames that for the region's last snapshots."""
+    """Return whether a fault had filled the store's disk, and the log blames the full disk for the failed snapshots."""
     panic = _panic_of(anomaly)
     message, logged_at = _NO_SNAPSHOT.search(anomaly.explanation), _LOGGED_AT.search(anomaly.explanation)
     if not (panic and message and logged_at and record.folder and _OF_RAFT.search(panic.file)):

@@ -1,6 +1,6 @@
 """Recognises the shipped findings in the programs of ``fuzz``.
 
-A finding matches only if the record has each link of the cause that docs/findings.md describes, and the model finds
+A finding matches only if the record has each link of the cause on its page in docs/findings/, and the model finds
 nothing else wrong in the program. Steps and symptom alone give a resemblance.
 """
 

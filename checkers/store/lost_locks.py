@@ -14,7 +14,7 @@ LOST_LOCK: Final = "lost-lock"
 
 
 class LostLock(NamedTuple):
-    """The key, and the numbers of the steps that locked it and that committed it for another transaction."""
+    """A lost lock: the key, the step that locked it, and the step in which another transaction committed the key."""
 
     key: str
     lock: int

@@ -121,7 +121,7 @@ class _Without(Derived):
                 self.type[position] = INFO_CODE if any("commit_ts" in it for it in transactions_in(op)) else FAIL_CODE
 
     def op(self, index: int) -> Op:
-        """Return the entry at ``index``. If this view hides its result, it has a below-safe-point error instead."""
+        """Return the entry at ``index``. An entry whose result is hidden has the error below-safe-point instead."""
         if index not in self._emptied:
             return self._original.op(index)
         invocation = self._original.op(int(self.pair[index]))

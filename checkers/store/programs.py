@@ -50,6 +50,7 @@ from quorumquake.harness.core.steps import (
 
 CHECKER: Final = "fuzz"
 STUCK: Final = "stuck-call"
+FEED_STALLED: Final = "feed-stalled"
 CRASH: Final = "server-crash"
 
 Time = tuple[int, int]  # a timestamp, and the rank among the unknown commits that follow it
@@ -63,12 +64,24 @@ class Violation(msgspec.Struct, frozen=True):
         steps: the numbers of the steps that show it; the first is the call that broke the rule. A crash has none.
         explanation: in a sentence or two.
         by_library: whether the requests show that client-go gave the wrong answer, and not TiKV.
+        about: what else two violations of single requests must share to be one: the build, or what has changed.
     """
 
     rule: str
     steps: tuple[int, ...]
     explanation: str
     by_library: bool = False
+    about: str = ""
+
+    @property
+    def likeness(self) -> tuple[str, bool, str]:
+        """What stays the same while its program shrinks."""
+        return self.rule, self.by_library, self.about
+
+    @property
+    def needs_repeats(self) -> bool:
+        """Whether a slow machine can cause it, so that only its repetition proves it."""
+        return self.rule in (STUCK, FEED_STALLED)
 
     def anomaly_in(self, trace: Trace) -> str:
         """Return the name of the anomaly: ``wrong-retry`` if TiKV answered a retried call wrongly, else the rule.

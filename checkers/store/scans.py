@@ -151,7 +151,7 @@ class Lives:
         return values
 
     def missing(self, read: ReadResult) -> Iterator[KeyAndValue]:
-        """Yield the values that a read lacks, although no operation can have deleted them before it."""
+        """Yield the values that a read lacks, although no operation can have deleted them before the read."""
         for key in read.covered:
             if key in read.found or self._silent.get(key, math.inf) < read.op.index:
                 continue

@@ -337,7 +337,7 @@ def written(ops: MicroOps, status: Codes, showing: Mask) -> Written:
 
 
 def _look_up(mine: Integers, theirs: Integers, size: int) -> tuple[Integers, Integers, Integers]:
-    """Sort ``mine``, and look ``theirs`` up in them. All numbers are from 0 and below ``size``.
+    """Sort ``mine``, and look up each of ``theirs`` in the sorted array. All numbers are from 0 and below ``size``.
 
     Returns:
         The stable order of ``mine``; the places in this order that repeat the number before them; and for each of

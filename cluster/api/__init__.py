@@ -3,5 +3,6 @@
 # ruff: noqa: F403
 
 from quorumquake.cluster.api.cluster import *
+from quorumquake.cluster.api.combined import CombinedFaults as CombinedFaults
 from quorumquake.cluster.api.faults import *
 from quorumquake.cluster.api.store import *

@@ -1,4 +1,4 @@
-"""A cluster as a whole: its nodes, what it supports, its start and its end, and how its faults are combined."""
+"""A cluster as a whole: its nodes, what it supports, its start and its end."""
 
 from __future__ import annotations
 
@@ -10,9 +10,7 @@ import msgspec
 
 from quorumquake.cluster.api.faults import Clocks, Disks, Faults, Leaders, Membership, Network, Processes, Regions
 from quorumquake.cluster.api.inside_stores import CHANGE_SETTINGS, DAMAGE_FILES, SLOW_THREADS
-from quorumquake.cluster.api.raft import RegionMembers
 from quorumquake.cluster.api.store import Store
-from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.history.server_exits import ServerExit
 
@@ -34,6 +32,11 @@ class Capability(msgspec.Struct, frozen=True):
 
     available: bool
     reason: str = ""
+
+    @staticmethod
+    def unless(reason: str) -> Capability:
+        """Return an available capability if ``reason`` is empty, and otherwise an unavailable one."""
+        return Capability(not reason, reason)
 
 
 # The methods of ``Faults`` that inject a fault. A cluster that supports one also supports the method that undoes it.
@@ -159,7 +162,8 @@ class Cluster(Protocol):
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Start the cluster and wait until it serves; then split its regions at these keys.
 
-        ``on_step`` gets the name of each step that takes long, when it begins.
+        ``on_step`` gets the name of each step that takes long, when it begins. Steps may be left out of a log, but
+        never a text that begins with ``warning:``.
 
         Raises:
             EnvironmentFailure: the cluster cannot be reached, or does not start.
@@ -198,127 +202,3 @@ class Cluster(Protocol):
     def describe(self) -> dict[str, Any]:
         """Return versions, addresses and settings for the report, as JSON values."""
         ...
-
-
-def _delegated(name: str) -> Callable[..., Any]:
-    """Return a method of ``CombinedFaults`` that delegates ``name`` to the first fault injector that has it.
-
-    The method raises UsageError if none has it.
-    """
-
-    async def method(self: CombinedFaults, *args: Any, **options: Any) -> Any:
-        if (found := self.find(name)) is None:
-            raise UsageError(self.reason)
-        return await found(*args, **options)
-
-    return method
-
-
-class CombinedFaults:
-    """Implements ``Faults``: hands each method to the first part that has it, and refuses the others.
-
-    Without a part that knows leaders, the questions about them have the answer "none".
-
-    Args:
-        parts: objects with some or all methods of an ability, such as ``Processes``.
-        reason: why the other faults are refused.
-    """
-
-    restart_resets_clocks: bool = True
-
-    def __init__(self, *parts: object, reason: str = "this cluster does not support it") -> None:
-        self.parts = parts
-        self.reason = reason
-        if (resets := self.find("restart_resets_clocks")) is not None:
-            self.restart_resets_clocks = resets
-
-    def find(self, name: str) -> Any:
-        """Return the attribute ``name`` of the first of the combined fault injectors that has it, or None."""
-        return next((getattr(part, name) for part in self.parts if hasattr(part, name)), None)
-
-    def capabilities(self) -> dict[str, Capability]:
-        """Return for each method name in ``INJECTIONS`` whether a combined injector or a subclass implements it."""
-        own = [name for name in INJECTIONS if getattr(type(self), name) is not getattr(CombinedFaults, name)]
-        yes, no = Capability(True), Capability(False, self.reason)
-        return {name: yes if name in own or self.find(name) else no for name in INJECTIONS}
-
-    kill = _delegated("kill")
-    stop = _delegated("stop")
-    start = _delegated("start")
-    pause = _delegated("pause")
-    resume = _delegated("resume")
-    partition = _delegated("partition")
-    heal = _delegated("heal")
-    degrade = _delegated("degrade")
-    cut_off_clients = _delegated("cut_off_clients")
-    skew = _delegated("skew")
-    drift = _delegated("drift")
-    step_monotonic = _delegated("step_monotonic")
-    transfer_pd_leader = _delegated("transfer_pd_leader")
-    transfer_region_leader = _delegated("transfer_region_leader")
-    lead_from = _delegated("lead_from")
-    split_region = _delegated("split_region")
-    transfer_region = _delegated("transfer_region")
-    merge_region = _delegated("merge_region")
-    shuffle = _delegated("shuffle")
-    incomplete_regions = _delegated("incomplete_regions")
-    add_store = _delegated("add_store")
-    remove_store = _delegated("remove_store")
-    cut_power = _delegated("cut_power")
-    stall_disk = _delegated("stall_disk")
-    slow_disk = _delegated("slow_disk")
-    fill_disk = _delegated("fill_disk")
-    own_fault = _delegated("own_fault")
-    place_of = _delegated("place_of")
-    hand_over = _delegated("hand_over")
-    delay_links = _delegated("delay_links")
-    set_failpoints = _delegated("set_failpoints")
-    slow_threads = _delegated("slow_threads")
-    change_settings = _delegated("change_settings")
-    damage_files = _delegated("damage_files")
-    discard_store = _delegated("discard_store")
-    add_raft_rule = _delegated("add_raft_rule")
-    raft_tally = _delegated("raft_tally")
-    remove_raft_rule = _delegated("remove_raft_rule")
-    stall_disk_and_log = _delegated("stall_disk_and_log")
-    retire = _delegated("retire")
-    readmit = _delegated("readmit")
-
-    async def prepare_outage(self, calm_s: float) -> None:
-        """Prepare the idle regions, if the cluster has any."""
-        if prepare := self.find("prepare_outage"):
-            await prepare(calm_s)
-
-    async def hold_down(self, node: str, *, on: bool) -> dict[str, Any]:
-        """Stop or resume the restarts of a server, if servers of this cluster can end themselves."""
-        return await hold(node, on=on) if (hold := self.find("hold_down")) else {}
-
-    async def revive(self, node: str) -> None:
-        """Start a server again if it has ended itself."""
-        if revive := self.find("revive"):
-            await revive(node)
-
-    async def look(self) -> None:
-        """Refresh the known leaders, if one of the combined fault injectors tracks them."""
-        if look := self.find("look"):
-            await look()
-
-    def leaders(self) -> Mapping[str, str]:
-        """Map ``pd`` and ``region ID`` to the node that leads each; empty if no injector tracks leaders."""
-        return ask() if (ask := self.find("leaders")) else {}
-
-    async def replica_count(self) -> int | None:
-        """Return how many replicas each region should have; None if no injector knows."""
-        return await ask() if (ask := self.find("replica_count")) else None
-
-    def pd_leader(self) -> str | None:
-        """Return the PD member that leads."""
-        return ask() if (ask := self.find("pd_leader")) else None
-
-    def region_leader(self, key: bytes) -> str | None:
-        """Return the store that leads the region of ``key``."""
-        return ask(key) if (ask := self.find("region_leader")) else None
-
-    def members_of(self, key: bytes) -> RegionMembers | None:
-        """Return the leader and the followers of the region of ``key``."""
-        return ask(key) if (ask := self.find("members_of")) else None

@@ -6,6 +6,7 @@ from typing import Final, Literal, NamedTuple, Protocol, get_args
 
 import msgspec
 
+from quorumquake.harness.history.raft_tally import RaftTally
 from quorumquake.harness.history.store_message import MessageType
 
 # The relay records the answer to a CheckLeader, but no rule can name it.
@@ -13,7 +14,6 @@ MESSAGE_TYPES: Final = tuple(name for name in get_args(MessageType) if name != "
 # An ``append`` also has these names if one of its entries changes the region in that way.
 CARRIED_CHANGES: Final = ("split", "prepare-merge", "commit-merge", "rollback-merge", "change-members")
 MESSAGE_NAMES: Final = (*MESSAGE_TYPES, *CARRIED_CHANGES)
-ANY_STORE: Final = "*"
 
 USUAL_REPLICAS: Final = 3  # of a region: PD's default
 QUICK_TICK_MS: Final = 200  # Raft's tick in the settings of --deep; an election begins after 10 to 20 ticks
@@ -43,22 +43,6 @@ class RaftRule(msgspec.Struct, frozen=True):
     percent: int = 100
     delay_ms: int = 0
     after: str = ""
-
-
-class RaftSighting(msgspec.Struct, frozen=True):
-    """The message that has triggered a rule."""
-
-    region: int
-    sender: str
-    receiver: str
-
-
-class RaftTally(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How many messages of each type a rule has lost and held, and which message has triggered it."""
-
-    lost: dict[str, int] = {}
-    held: dict[str, int] = {}
-    trigger: RaftSighting | None = None
 
 
 class RegionMembers(NamedTuple):

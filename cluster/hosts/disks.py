@@ -20,7 +20,7 @@ from quorumquake.harness.history.server_exits import ServerExit
 def disk_capabilities(why_not: str) -> dict[str, Capability]:
     """Return which faults of disks work; ``why_not`` is the reason why none does, or empty."""
     reasons = dict.fromkeys(FAULT_ABILITIES["disks"], why_not) | {"slow_disk": why_not or why_no_write_limit()}
-    return {name: Capability(not reason, reason) for name, reason in reasons.items()}
+    return {name: Capability.unless(reason) for name, reason in reasons.items()}
 
 
 class ServerDisks:

@@ -201,7 +201,7 @@ class NodeDisk:
         return ""
 
     async def residue(self) -> list[str]:
-        """Return a word for each fault in force, also for those of another process."""
+        """Return the states that faults have left, such as ``stalled`` or ``full``, also those of another harness."""
         device = await self.call(self.files.device)
         pid = (await self._state()).pid
         found = {"not mounted": not device, "stalled": self.files.is_frozen(), "full": self.files.is_filled()}

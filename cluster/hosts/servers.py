@@ -224,7 +224,7 @@ class Servers:
                     f"{each.node} did not start within {START_S} s ({failed}); its last lines:\n{lines}"
                 )
             if before.get(each.node, 0) < each.failed_starts:
-                report(f"{each.node} gave up while it started (exit code {each.exit_code}): starting it again")
+                report(f"warning: {each.node} gave up while it started (exit code {each.exit_code}): starting it again")
 
     async def _diagnose_once(self, node: str) -> str:
         is_new = node not in self._diagnosed

@@ -12,7 +12,8 @@ from collections.abc import AsyncIterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
-from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api import Capability, Evidence
+from quorumquake.cluster.api.inside_stores import SLOW_THREADS
 from quorumquake.cluster.hosts.servers import Server, Servers
 from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, has_capabilities
 from quorumquake.cluster.linux.thread_stall import busy_thread, stall_thread, threads_of
@@ -29,12 +30,17 @@ def why_no_slow_threads() -> str:
 
 
 class ServerThreads:
-    """Implements ``cluster.api.inside_stores.Threads``."""
+    """Implements ``cluster.api.inside_stores.Threads``, unless ``why_not`` has a reason against that."""
 
-    def __init__(self, servers: Servers) -> None:
+    def __init__(self, servers: Servers, why_not: str = "") -> None:
         self._servers = servers
+        self._why_not = why_not
         self._stalls: dict[str, _Stalls] = {}
         self._tracing: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+
+    def offered(self) -> dict[str, Capability]:
+        """Return whether this process may stop the threads of the servers."""
+        return {SLOW_THREADS: Capability.unless(self._why_not or why_no_slow_threads())}
 
     async def slow_threads(self, node: str, pools: Sequence[str], stall_ms: int) -> Evidence:
         """Begin or end the stalls of a server's threads. The evidence counts them by the names of the threads."""
@@ -96,7 +102,10 @@ class _Stalls:
                 await call(worker, self._enough.wait, random.uniform(0, self._longest_s) if name else _RETRY_S)
 
     def _stall_one(self) -> str:
-        """Stall a thread of a random pool, or any if the server has none of the pools. Return its name if it stood."""
+        """Stall a thread of a random pool, or any thread if the server has none of the pools.
+
+        Return the thread's name, or an empty string if the thread could not be stopped.
+        """
         pools = [[tid for tid, name in self._names.items() if re.match(each, name)] for each in self._patterns]
         if not any(pools):
             self._names = threads_of(self._pid) or self._names  # a server that starts may get them yet

@@ -83,7 +83,7 @@ class NodeNetworks:
             reasons |= dict.fromkeys((*ASPECTS, QUEUED_DELAY), "the harness cannot measure it on these nodes")
         aspects = [reasons[aspect] for aspect in ASPECTS]
         reasons["degrade"] = "" if "" in aspects else "; ".join(dict.fromkeys(aspects))
-        return {name: Capability(not reason, reason) for name, reason in reasons.items()}
+        return {name: Capability.unless(reason) for name, reason in reasons.items()}
 
     async def partition(self, cut: Cut) -> Evidence:
         """Cut these links, in addition to other cuts in force.

@@ -16,13 +16,21 @@ from quorumquake.cluster import api
 from quorumquake.cluster.api import Capability, OnStep, ignore_step
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.api.raw import RAW_KEYS
-from quorumquake.cluster.facilities import Facilities, Session
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sql.claims import claims_of, name_server
 from quorumquake.cluster.sql.connection import DRIVERS, SqlConnection, SqlError
 from quorumquake.cluster.sql.dialects import TABLE
 from quorumquake.cluster.sql.parameters import parameters_of
-from quorumquake.cluster.sql.store import NO_TIMESTAMPS, SqlStore, connect, dialect_of, tcp_addresses
+from quorumquake.cluster.sql.store import (
+    NO_TIMESTAMPS,
+    Session,
+    SqlStore,
+    connect,
+    dialect_of,
+    recipe_of,
+    tcp_addresses,
+)
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -105,7 +113,7 @@ class SqlCluster(ExternalCluster):
 
     def facilities(self) -> Facilities:
         """Return the cluster's optional parts: the clients' proxy, and their SQL session settings."""
-        return Facilities(proxy=self.proxy, session=self.session)
+        return Facilities(proxy=self.proxy, recipe=recipe_of(self.session))
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Create the table if it is missing, start the proxy, and try a write.

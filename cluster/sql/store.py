@@ -7,11 +7,13 @@ import contextlib
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
+
+import msgspec
 
 from quorumquake.cluster.api import LOGICAL_BITS, CommitMode, Locks, ReadFrom, Txn
 from quorumquake.cluster.api.errors import RefusedByServer, UnavailableBeforeCommit
-from quorumquake.cluster.facilities import Session
+from quorumquake.cluster.facilities import StoreRecipe
 from quorumquake.cluster.proxy import Address
 from quorumquake.cluster.sql import claims, mysql, postgresql
 from quorumquake.cluster.sql.connection import SqlConnection, SqlError
@@ -27,6 +29,37 @@ NO_TIMESTAMPS: Final = "it needs the timestamps of TiKV, which SQL does not offe
 RECONNECT_S: Final = 0.1  # after a failed attempt, so that clients do not flood a server that restarts
 CLOSE_S: Final = 1.0
 _DIALECTS: Final[Mapping[str, type[SqlDialect]]] = {claims.POSTGRESQL: Postgresql, claims.TIDB: Tidb}
+
+
+class Session(msgspec.Struct, frozen=True):
+    """How the clients of a run use an SQL database.
+
+    Attributes:
+        url: without the password.
+        server: product and version.
+        level: the isolation level.
+        compensates: the level permits lost updates, and the run makes up for it, as an application should. Writers
+            lock; a transaction that no row lock can protect gets a level that does.
+        reader: the URL for transactions that only read and may be behind; empty: there is none.
+        proxies: by URL, where to connect instead of each of its servers.
+    """
+
+    url: str
+    server: str
+    level: str
+    compensates: bool = False
+    reader: str = ""
+    proxies: dict[str, list[tuple[str, int]]] = {}
+
+
+def recipe_of(session: Session) -> StoreRecipe:
+    """Return how a client process opens the stores of a session."""
+    return StoreRecipe(f"{__name__}:{store_opener.__name__}", msgspec.to_builtins(session))
+
+
+def store_opener(settings: Any) -> Callable[..., SqlStore]:
+    """Return the function that opens stores with the settings of ``recipe_of``."""
+    return partial(SqlStore, msgspec.convert(settings, Session))
 
 
 def dialect_of(server: str) -> type[SqlDialect]:

@@ -12,7 +12,7 @@ from typing import Final
 
 import httpx
 
-from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api import SET_FAILPOINTS, Capability, Evidence
 from quorumquake.cluster.api.faults import Failpoint
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.hosts.tunnels import knock
@@ -53,6 +53,10 @@ class StoreFailpoints:
         self._read_log = read_log
         self._port = port
         self._since: dict[object, int] = {}  # when the points of each fault in force were set
+
+    def offered(self) -> dict[str, Capability]:
+        """Return the capability as available: only a running store can say whether its build has failpoints."""
+        return {SET_FAILPOINTS: Capability(available=True)}
 
     async def require(self, image: str) -> None:
         """Raise an EnvironmentFailure unless all stores were built with failpoints."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api import AIM_AT_CHANGES, Capability, Evidence
 from quorumquake.cluster.api.faults import Place
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
 
@@ -18,6 +18,10 @@ class Handovers:
     def __init__(self, api: PdApi, name_at: Callable[[str], str]) -> None:
         self._api = api
         self._name_at = name_at
+
+    def offered(self) -> dict[str, Capability]:
+        """Return the capability for faults that aim at changes of regions."""
+        return {AIM_AT_CHANGES: Capability(available=True)}
 
     async def place_of(self, key: bytes) -> Place | None:
         """Return the leader, followers and possible new stores of a key's region; None if it has no leader."""

@@ -29,19 +29,20 @@ async def wait_for_spread(api: PdApi, labels: Labels | None, on_step: OnStep) ->
         return {}
     on_step("waiting for PD to spread the replicas by their labels")
 
-    async def ask() -> tuple[list[StoreInfo], list[PdRegion]]:
-        return await api.stores(), await api.regions()
+    async def ask() -> tuple[list[StoreInfo], list[PdRegion], int]:
+        return await api.stores(), await api.regions(), await api.replicas()
 
-    found = await until(ask, lambda now: all(_is_spread(region, now[0]) for region in now[1]), _SPREAD_S)
+    found = await until(ask, lambda now: all(_is_spread(region, now[0], now[2]) for region in now[1]), _SPREAD_S)
     if found is None or not labels.zone_key:
         return {}
-    stores, regions = found
+    stores, regions, _ = found
     level = labels.keys.index(labels.zone_key)
     shares = (Counter(store.location[level] for store in region.on(stores)).most_common() for region in regions)
     return {"replicas_in_zones": dict(Counter(", ".join(str(times) for _, times in each) for each in shares))}
 
 
-def _is_spread(region: PdRegion, stores: Sequence[StoreInfo]) -> bool:
+def _is_spread(region: PdRegion, stores: Sequence[StoreInfo], wanted: int) -> bool:
+    """Return whether a region has its final places. In the middle of a move it has a learner, or a voter too many."""
     replicas = region.on(stores)
     gains = (store.gain(source, replicas) for source in replicas for store in stores if store not in replicas)
-    return len(region.voters) == len(region.stores) and max(gains, default=0) <= 0
+    return len(region.voters) == len(region.stores) <= wanted and max(gains, default=0) <= 0

@@ -109,9 +109,9 @@ class ClusterLayout(msgspec.Struct, frozen=True):
         raise UsageError(f"no address is left in {self.options.subnet}")
 
     def image(self, role: str, tag: str = "") -> str:
-        """The image of a server, with this tag or that of the options."""
+        """The image of a server, with this tag or that of the options. That of ``--against`` has its own tag."""
         name = self.options.pd_image if role == "pd" else self.options.kv_image
-        return f"{name}:{tag or self.options.version}"
+        return name if ":" in name.rpartition("/")[2] else f"{name}:{tag or self.options.version}"
 
     def images(self, tag: str = "") -> dict[str, str]:
         """Return the image names of PD and TiKV under the keys ``pd`` and ``kv``, with ``tag`` if given."""

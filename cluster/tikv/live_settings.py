@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import httpx
 
-from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.api.inside_stores import SettingValue
+from quorumquake.cluster.api import Capability, Evidence
+from quorumquake.cluster.api.inside_stores import CHANGE_SETTINGS, SettingValue
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.tikv.access import PLAIN
 from quorumquake.cluster.tikv.layout import KV_STATUS_PORT
@@ -30,9 +30,14 @@ def why_no_live_settings(version: str) -> str:
 class StoreSettings:
     """Implements ``cluster.api.inside_stores.LiveSettings``. A store forgets the changes when it ends."""
 
-    def __init__(self, servers: Servers) -> None:
+    def __init__(self, servers: Servers, version: str = "") -> None:
         self._servers = servers
+        self._version = version
         self._originals: dict[str, tuple[int, dict[str, Any]]] = {}  # by node: its process, and the values to restore
+
+    def offered(self) -> dict[str, Capability]:
+        """Return whether stores of this version can change their settings."""
+        return {CHANGE_SETTINGS: Capability.unless(why_no_live_settings(self._version))}
 
     async def change_settings(self, node: str, settings: Mapping[str, SettingValue]) -> Evidence:
         """Restore earlier changes, and make these; verified by the store's report. Skip settings that it lacks.

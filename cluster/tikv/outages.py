@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api import KEEP_OUTAGES, REPLACE_NODES, Capability, Evidence
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.handovers import Handovers
 from quorumquake.cluster.tikv.outage_settings import SHORT_DOWN_TIME, STORE_DOWN_TIME
@@ -42,6 +42,10 @@ class TikvOutages:
         self._leaving: set[str] = set()  # the members of PD whose removal has begun
         self._replicas: dict[str, int] = {}  # how many each retired store had
         self._usual_down_time = ""
+
+    def offered(self) -> dict[str, Capability]:
+        """Return the capabilities for outages and replacements."""
+        return dict.fromkeys((KEEP_OUTAGES, REPLACE_NODES), Capability(available=True))
 
     async def prepare_outage(self, calm_s: float) -> None:
         """Let each store lead an idle region, and wait for all replicas, as far as that is possible in time."""

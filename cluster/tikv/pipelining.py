@@ -14,7 +14,7 @@ def check_options(spec: RunSpec, usual_locks: str) -> None:
     """Raise a UsageError if the run asks for pipelined commits, and its other options or its workload exclude them."""
     if spec.commit != PIPELINED:
         return
-    if spec.simulated or spec.uses_sql:
+    if not spec.cluster_choice.real_tikv:
         raise UsageError("--commit pipelined needs a real TiKV: use --cluster docker or --cluster pd://HOST:PORT")
     if spec.locks not in (None, "optimistic"):
         raise UsageError("--commit pipelined is only for optimistic transactions; use --locks optimistic")

@@ -20,9 +20,10 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from quorumquake.cluster.api.raft import RaftRule, RaftTally
+from quorumquake.cluster.api.raft import RaftRule
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.history.raft_tally import RaftTally
 
 CONNECT_S: Final = 4.5  # below ``dialLimit`` in forward/ends.go
 ANSWER_S: Final = 30.0

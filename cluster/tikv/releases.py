@@ -41,6 +41,21 @@ CALLS_SINCE: Final[Mapping[str, Release]] = {
     "pipelined": (8, 1, 0),
     "shared-lock": (8, 5, 6),
 }
+# The same for programs of single requests. Those that came before ``OLDEST`` may be older than this says.
+REQUESTS_SINCE: Final[Mapping[str, Release]] = {
+    **{kind: CALLS_SINCE[kind] for kind in ("async", "one-phase", "lock-if-exists", "fair-lock", "pipelined")},
+    **dict.fromkeys(("existence", "check-ts", "fast-assertions", "strict-assertions", "waits", "memory-locks"), OLDEST),
+    **dict.fromkeys(("subscribe", "replicated", "flashback", "pipelined-locks", "no-old-value-cache"), OLDEST),
+    "unlock-region": (8, 1, 0),
+    "broadcast": (8, 5, 0),
+    "pushing": (8, 5, 0),
+    "shared-lock": CALLS_SINCE["shared-lock"],
+    "commit-ts": (8, 5, 6),
+}
+# The fields of answers that older stores leave empty.
+FIELDS_SINCE: Final[Mapping[str, Release]] = dict.fromkeys(
+    ("has_overlapped_rollback", "has_gc_fence", "gc_fence", "rollback_ts"), (9, 0, 0)
+)
 
 # The settings that came after ``OLDEST``. A store ignores one that it lacks.
 SETTINGS_SINCE: Final[Mapping[str, Firsts]] = {
@@ -194,9 +209,9 @@ def _is_before(version: str, firsts: Firsts) -> bool:
     return release < next((first for first in firsts if first[:2] == release[:2]), firsts[-1])
 
 
-def has_call(version: str, kind: str) -> bool:
-    """Return whether a TiKV of this version certainly has one of ``CALLS_SINCE``."""
-    release, since = release_of(version), CALLS_SINCE[kind]
+def has_call(version: str, kind: str, calls: Mapping[str, Release] = CALLS_SINCE) -> bool:
+    """Return whether a TiKV of this version certainly has one of the calls."""
+    release, since = release_of(version), calls[kind]
     if release is None:
         return False
     if "-" not in version.partition("+")[0]:

@@ -12,16 +12,23 @@ import msgspec
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.loop import Listed, carry_out
+from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, Trial, failed_outcome
 from quorumquake.harness.campaigns.workers import MANY, ProcessKilled, Worker
+from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, worst_code
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import plan_run, used_client
 from quorumquake.harness.run.stored import features_of
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github, junit, runs_text
+from quorumquake.reports.ci_output import annotate_github, junit
+from quorumquake.reports.console import as_json, say, say_notes, show
+from quorumquake.reports.live_runs import LiveRuns
+from quorumquake.reports.many_runs import runs_text
+from quorumquake.reports.runs_screen import runs_screen
 from quorumquake.reports.wording import tested_cluster
 
 OnEnd = Callable[[str, RunOutcome], None]
@@ -66,15 +73,14 @@ def run_all(specs: Mapping[str, RunSpec], executor: Executor, on_end: OnEnd) -> 
 
 def announce_notes(clusters: Iterable[Cluster], specs: Iterable[RunSpec] = ()) -> None:
     """Print what the user must know about these clusters and the features of these runs. Each note appears once."""
-    for note in notes_of(clusters):
-        say(note)
+    say_notes(notes_of(clusters))
     features = (feature for spec in specs for feature in features_of(spec).each)
     for note in dict.fromkeys(note for feature in features for note in feature.notes()):
         say(note)
 
 
 def run_many(
-    spec: RunSpec, seeded: Sequence[RunSpec], times: int, form: str | None, junit_file: Path | None
+    spec: RunSpec, seeded: Sequence[RunSpec], times: int, output: DetailedOutput, junit_file: Path | None
 ) -> ExitCode:
     """Carry out a run several times, print the outcomes, and return the worst exit code.
 
@@ -82,7 +88,7 @@ def run_many(
         spec: the run.
         seeded: the same run with each seed of ``--seeds``.
         times: the number of runs if ``seeded`` is empty.
-        form: ``json`` prints JSON; anything else prints text.
+        output: how to print the outcomes.
         junit_file: where to write the outcomes as JUnit XML, if anywhere.
 
     Raises:
@@ -97,10 +103,10 @@ def run_many(
     else:
         specs = {f"{spec.workload}, run {number + 1}": _repetition(spec, number) for number in range(times)}
     if client := used_client(spec):
-        say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{client}")
-    with LiveRuns(len(specs)) as live, processes(simulated=spec.simulated) as executor:
+        say(f"testing {tested_words([spec])}{client}: {count(len(specs), 'run')}")
+    with LiveRuns(len(specs), details=output.details) as live, processes(simulated=spec.simulated) as executor:
         outcomes = run_all(specs, executor, live.end)
-    return publish(outcomes, form, junit_file)
+    return publish(outcomes, output, junit_file, tested_words([spec]))
 
 
 def _repetition(spec: RunSpec, number: int) -> RunSpec:
@@ -108,19 +114,32 @@ def _repetition(spec: RunSpec, number: int) -> RunSpec:
     return dataclasses.replace(spec, timing=spec.timing + number) if spec.simulated else spec
 
 
-def publish(outcomes: Mapping[str, RunOutcome], form: str | None, junit_file: Path | None) -> ExitCode:
+def tested_words(specs: Sequence[RunSpec]) -> str:
+    """Name the workloads of runs on one cluster, that cluster and its images: ``bank on a simulated cluster``."""
+    words = listed(list(dict.fromkeys(each.workload for each in specs))) + tested_cluster(specs[0].cluster)
+    if not (docker := specs[0].docker):
+        return words
+    tags = listed(list(dict.fromkeys(tag for each in specs for tag in each.releases)))
+    return f"{words} ({docker.kv_image} and {docker.pd_image} at {tags})"
+
+
+def publish(
+    outcomes: Mapping[str, RunOutcome], output: DetailedOutput, junit_file: Path | None, tested: str = ""
+) -> ExitCode:
     """Print the results of many runs, write them for CI systems, and return the exit code of the worst run."""
-    code = worst_code([outcome.code for outcome in outcomes.values()])
-    write_for_ci(outcomes, junit_file)
-    if form == "json":
+    code = write_for_ci(outcomes, junit_file, worst_code([outcome.code for outcome in outcomes.values()]))
+    if output.format == "json":
         show(as_json([{"name": name, **msgspec.to_builtins(outcome)} for name, outcome in outcomes.items()]))
     else:
-        show(runs_text(outcomes, code))
+        show(runs_text(outcomes, code) if output.details else runs_screen(outcomes, code, tested))
     return code
 
 
-def write_for_ci(outcomes: Mapping[str, RunOutcome], junit_file: Path | None) -> None:
-    """Write outcomes as JUnit XML if a file is given, and as annotations in a job of GitHub Actions."""
+def write_for_ci(outcomes: Mapping[str, RunOutcome], junit_file: Path | None, code: ExitCode) -> ExitCode:
+    """Write outcomes as JUnit XML if a file is given, and as annotations in a job of GitHub Actions.
+
+    Return ``code``, the exit code of the outcomes, or at least ENVIRONMENT if a file cannot be written.
+    """
     if junit_file is not None:
-        write_whole(junit_file, junit(outcomes))
-    annotate_github(outcomes)
+        code = try_writing(lambda: write_whole(junit_file, junit(outcomes)), code)
+    return try_writing(lambda: annotate_github(outcomes), code)

@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.checkers.run.upgrade_steps import UpgradeStep
+from quorumquake.harness.campaigns.compare_lockstep import read_lockstep
+from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
@@ -18,15 +20,16 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
+from quorumquake.harness.outcomes.comparison import AFTER, ComparedRun, Side, UpgradeRuns, compare_sides
+from quorumquake.harness.outcomes.trial import verdict_of
+from quorumquake.harness.outcomes.upgrade_costs import costs_of
 from quorumquake.harness.run.stored import check_of, judge_run
 from quorumquake.nemesis.registry import expand
-from quorumquake.reports.comparison import AFTER, ComparedRun, Side, UpgradeRuns, compare_sides
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
 from quorumquake.reports.console import as_json, show
-from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.run_facts import merged_facts, run_facts
 from quorumquake.reports.statistics import measure, overview, recoveries
-from quorumquake.reports.upgrade import costs_of, steps_in
+from quorumquake.reports.upgrade import steps_in
 from quorumquake.workloads.parts.registry import workload_class
 
 # Options that may differ: they name the release, or do not change what a run does.
@@ -73,13 +76,14 @@ def compare(
     if one_upgrades:
         notes.insert(0, _upgrade_note(specs[0], specs[1]))
     upgrade = _read_upgrade(path_upgrade, specs, known) if path_upgrade else None
-    comparison = compare_sides(a, b, notes, is_cost=only_b_upgrades, upgrade=upgrade)
+    lockstep, on_searches = read_lockstep(_paths_at(path_b), specs[0], specs[1], known)
+    comparison = compare_sides(a, b, notes + on_searches, is_cost=only_b_upgrades, upgrade=upgrade, lockstep=lockstep)
     if not comparison.differences:
         raise UsageError(f"{path_a} and {path_b} have no number in common: on one side no run of a test has ended")
-    if page is not None:
-        write_whole(page, render_comparison(comparison, page).encode())
     show(as_json(comparison) if typed.get("format") == "json" else comparison_text(comparison, page))
-    return comparison.code
+    if page is None:
+        return comparison.code
+    return try_writing(lambda: write_whole(page, render_comparison(comparison, page).encode()), comparison.code)
 
 
 def _read_side(
@@ -115,11 +119,14 @@ def _read_upgrade(path: str, specs: Sequence[Sequence[RunSpec]], known: Known) -
     return UpgradeRuns(path, runs, costs_of(steps))
 
 
+def _paths_at(target: str) -> list[Path]:
+    return [Path(target)] if Path(target).exists() else [Path(name) for name in glob.glob(target)]  # noqa: PTH207
+
+
 def _find_runs(target: str) -> list[RunFolder]:
     """Return the runs at a path: a run folder or a file in one, a folder that contains runs, or a pattern."""
-    paths = [Path(target)] if Path(target).exists() else [Path(name) for name in glob.glob(target)]  # noqa: PTH207
     found: set[Path] = set()
-    for path in paths:
+    for path in _paths_at(target):
         if path.is_dir():
             found |= {file.parent for file in path.resolve().rglob(SPEC)}
         else:

@@ -15,9 +15,9 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
-from quorumquake.reports.findings import ListedFinding, new_first
+from quorumquake.harness.outcomes.fuzz import as_in_a_run
+from quorumquake.harness.outcomes.listed import ListedFinding, new_first
 from quorumquake.reports.fuzz import render_fuzz
-from quorumquake.reports.fuzz_result import as_in_a_run
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.rounds import rounds_overview
 from quorumquake.reports.search import search_overview

@@ -7,6 +7,7 @@ import itertools
 import operator
 import re
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor
 from pathlib import Path
@@ -15,20 +16,22 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from quorumquake.checkers.run.reads import READ_MEASURES
-from quorumquake.harness.campaigns.batch import announce_notes, publish, run_all
+from quorumquake.harness.campaigns.batch import OnEnd, announce_notes, publish, run_all, run_trials, tested_words
+from quorumquake.harness.campaigns.gate_lockstep import LockstepTrial, plan_lockstep
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.config.command_options import OF_RULES
+from quorumquake.harness.config.command_options import OF_RULES, output_of
 from quorumquake.harness.config.given_options import read_options, with_typed
 from quorumquake.harness.config.option_types import DURATION, SEEDS
 from quorumquake.harness.config.options import ACCESS, CLIENT, KNOWN, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.reach import ROWS, Reach, total_reach
-from quorumquake.harness.core.text import count, upper_first
+from quorumquake.harness.core.text import count, length, upper_first
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import added_workloads, plan_run, spec_of, used_client
 from quorumquake.reports.console import say
-from quorumquake.reports.many_runs import LiveRuns, RunOutcome
+from quorumquake.reports.live_runs import LiveRuns
 from quorumquake.reports.reach import row_name
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
@@ -51,6 +54,7 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
         limits: what every run must keep, such as ``p99 < 200ms``.
         require: what the runs of each release must have reached together, such as ``flushes >= 10``.
         options: options of ``quorumquake run`` for all runs.
+        lockstep: options of ``quorumquake fuzz``, which tests the last version against the first if they are given.
     """
 
     workloads: list[str]
@@ -63,6 +67,7 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
     options: dict[str, Any] = {}
     known: str = ""
     require: list[str] = []
+    lockstep: dict[str, Any] | None = None
 
 
 class GateLimit(NamedTuple):
@@ -127,18 +132,23 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
         budget_s = DURATION.read(gate.budget, "budget")
         seeds = SEEDS.read(gate.seeds, "seeds")
         rounds = [dict(_runs(gate, seed, typed)) for seed in seeds]
+        lockstep = _lockstep(gate, seeds[0], typed)
         plans = [plan_run(spec) for spec in rounds[0].values()]
     except UsageError as error:
         raise UsageError(f"{path}: {error}") from None
-    if client := used_client(next(iter(rounds[0].values()))):
-        say(f"testing the runs of {path}{client}")
+    say(_announcement(path, list(rounds[0].values()), len(rounds)))
+    if lockstep:
+        say(lockstep.announcement)
     announce_notes([plan.cluster for plan in plans], [plan.spec for plan in plans])
     outcomes: dict[str, RunOutcome] = {}
     begun = time.monotonic()
     longest_s = 0.0
     interrupted = False
     simulated = all(spec.simulated for spec in rounds[0].values())
-    with LiveRuns(sum(map(len, rounds))) as live, processes(simulated=simulated) as executor:
+    output = output_of(typed)
+    trials = sum(map(len, rounds)) + bool(lockstep)
+    with LiveRuns(trials, details=output.details) as live, processes(simulated=simulated) as executor:
+        in_lockstep = _run_lockstep(lockstep, executor, live) if lockstep else {}
         runner = _GateRunner(executor)
         for number, specs in enumerate(rounds):
             if number and time.monotonic() - begun + longest_s > budget_s:
@@ -155,7 +165,14 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
         say(f"the budget of {gate.budget} allowed {count(done, 'repetition')} of {len(rounds)}")
     if not interrupted:
         outcomes |= unmet(required, _by_release(rounds, outcomes))
-    return publish(outcomes, typed.get("format"), junit_file)
+    return publish(outcomes | in_lockstep, output, junit_file, tested_words(list(rounds[0].values())))
+
+
+def _announcement(path: Path, specs: Sequence[RunSpec], seeds: int) -> str:
+    """Say what a gate will run. ``specs`` has the runs of one seed."""
+    limit = length(max(spec.time_limit_ns for spec in specs))
+    runs = f"{count(len(specs) * seeds, 'run')} with a time limit of {limit}"
+    return f"{path} has {runs}: {tested_words(specs)}{used_client(specs[0])}"
 
 
 def _by_release(rounds: list[dict[str, RunSpec]], outcomes: Mapping[str, RunOutcome]) -> dict[str, list[RunOutcome]]:
@@ -196,7 +213,8 @@ def read_gate(path: Path) -> GateFile:
     for name in content:
         if name not in GateFile.__struct_fields__:
             if name.replace("_", "-") in RUN | SERVERS:
-                raise UsageError(f"{path}: {name} is an option of the runs; write it below the line [options]")
+                other = ', or write versions = ["..."] here' if name == "version" else ""
+                raise UsageError(f"{path}: {name} is an option of the runs; write it below the line [options]{other}")
             raise UsageError(f"{path}: {unknown_name('key', name, GateFile.__struct_fields__)}")
     try:
         gate = msgspec.convert(content, GateFile)
@@ -209,14 +227,25 @@ def read_gate(path: Path) -> GateFile:
     return gate
 
 
-def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple[str, RunSpec]]:
-    """Yield the name and spec of a run with this seed for each workload, set of faults and release of the gate."""
+def _common_options(gate: GateFile, typed: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options of all runs, from the file and the command line."""
     common = read_options(gate.options, RUN | SERVERS)
     if gate.known:
         common |= read_options({"known": gate.known}, KNOWN)
     of_runs = ("out", "known", "only-new", "hosts", "trace-url", "deep", "no-keep-data", *OF_RULES, *ACCESS, *CLIENT)
     of_runs += ("topology",)
-    common = with_typed(common, {name: typed[name] for name in of_runs if name in typed})
+    return with_typed(common, {name: typed[name] for name in of_runs if name in typed})
+
+
+def _lockstep(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> LockstepTrial | None:
+    if gate.lockstep is None:
+        return None
+    return plan_lockstep(gate.lockstep, gate.versions, _common_options(gate, typed), seed)
+
+
+def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple[str, RunSpec]]:
+    """Yield the name and spec of a run with this seed for each workload, set of faults and release of the gate."""
+    common = _common_options(gate, typed)
     clusters = [{"version": version} for version in gate.versions] or [{}]
     if gate.upgrade:
         clusters.append({"version": gate.versions[0], "upgrade-to": gate.versions[-1]})
@@ -241,13 +270,14 @@ class _GateRunner:
         self._executor = executor
         self._has_data = False
 
-    def run(self, specs: Mapping[str, RunSpec]) -> dict[str, RunOutcome]:
+    def run(self, specs: Mapping[str, RunSpec], on_end: OnEnd = lambda *_: None) -> dict[str, RunOutcome]:
         if not any(spec.cluster_choice.new_servers for spec in specs.values()):
-            return run_all(specs, self._executor, lambda *_: None)
+            return run_all(specs, self._executor, on_end)
         outcomes: dict[str, RunOutcome] = {}
         for name, spec in specs.items():
             chosen = dataclasses.replace(spec, no_keep_data=spec.no_keep_data or self._has_data)
             outcomes |= run_all({name: chosen}, self._executor, self._note_data)
+            on_end(name, outcomes[name])
         return outcomes
 
     def _note_data(self, _name: str, outcome: RunOutcome) -> None:
@@ -263,17 +293,28 @@ def _run_round(
     A run whose environment fails gets up to ``ATTEMPTS`` attempts.
     """
     outcomes: dict[str, RunOutcome] = {}
-    left = dict(specs)
-    for attempt in range(1, ATTEMPTS + 1):
-        found = runner.run(left)
-        left = {name: specs[name] for name, each in found.items() if each.code == ExitCode.ENVIRONMENT}
-        for name, outcome in found.items():
-            if name not in left or attempt == ATTEMPTS:
-                outcomes[name] = _limited(outcome, limits)
-                live.end(name, outcomes[name])
-        if not left:
-            break
+    attempts = Counter[str]()
+
+    def record(name: str, outcome: RunOutcome) -> None:
+        attempts[name] += 1
+        if outcome.code != ExitCode.ENVIRONMENT or attempts[name] == ATTEMPTS:
+            outcomes[name] = _limited(outcome, limits)
+            live.end(name, outcomes[name])
+
+    while left := {name: spec for name, spec in specs.items() if name not in outcomes}:
+        runner.run(left, record)
     return {name: outcomes[name] for name in specs}
+
+
+def _run_lockstep(trial: LockstepTrial, executor: Executor, live: LiveRuns) -> dict[str, RunOutcome]:
+    """Carry out the search in lockstep, with as many attempts as a run. Return its outcome by its name."""
+    outcomes: dict[str, RunOutcome] = {}
+    for _ in range(ATTEMPTS):
+        outcomes = run_trials({trial.name: trial}, executor, lambda *_: None)
+        if outcomes[trial.name].code != ExitCode.ENVIRONMENT:
+            break
+    live.end(trial.name, outcomes[trial.name])
+    return outcomes
 
 
 def _limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:

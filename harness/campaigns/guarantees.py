@@ -21,7 +21,10 @@ from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name, worst_code
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count, either, upper_first
+from quorumquake.harness.history.fault_table import nemeses_where
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
+from quorumquake.harness.outcomes.guarantees import NOT_APPLICABLE, NOT_TESTED, GuaranteeRow
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.clusters import make_cluster, why_unsupported
 from quorumquake.harness.run.plan import added_workloads, defaults_of, plan_run, spec_of, used_client
 from quorumquake.harness.run.servers import options_of_topology
@@ -29,20 +32,12 @@ from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.fault import Wording
 from quorumquake.nemesis.registry import ALL, wording_of
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.guarantees import (
-    NOT_APPLICABLE,
-    NOT_TESTED,
-    GuaranteeRow,
-    LiveTable,
-    headline,
-    render_guarantees,
-)
+from quorumquake.reports.guarantees import LiveTable, headline, render_guarantees
 from quorumquake.reports.known import known_labels
-from quorumquake.reports.many_runs import RunOutcome, known_in, missed_by_all
+from quorumquake.reports.many_runs import known_in, missed_by_all
 from quorumquake.reports.run_facts import merged_facts, run_facts
 from quorumquake.workloads.parts.registry import APPLICATION, make_workload, mistakes, workload_class
 
-REAL_FAULTS: Final = ("partition", "kill", "pause", "clock")  # others take minutes on a real cluster
 OWN: Final = frozenset({"only", "max-recovery", "format"})  # options that runs do not have
 
 
@@ -149,7 +144,7 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
     cluster = cluster_in(common)
     bug = str(common.get("bug", ""))
     faults = {"nemesis": (ALL,)} if cluster.owned else {}
-    possible = guarantee.nemesis or (None if cluster.simulated else REAL_FAULTS)
+    possible = guarantee.nemesis or (None if cluster.simulated else nemeses_where(lambda row: row.in_guarantees))
     for number, (workload, options) in enumerate(guarantee.workloads):
         servers = _enough_stores(guarantee, workload, common) if cluster.new_servers else {}
         elsewhere = bug.startswith(APPLICATION) and bug not in mistakes(workload)

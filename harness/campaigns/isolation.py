@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,24 +12,25 @@ import msgspec
 
 from quorumquake.checkers.models import STRICT_SERIALIZABLE, together
 from quorumquake.checkers.run.stats import outcomes
-from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.sql.claims import claims_of, with_lag
 from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.parameters import ignored_parameters
 from quorumquake.cluster.sql.predicate_table import try_predicates
 from quorumquake.cluster.sql.predicates import PredicateTrial
+from quorumquake.cluster.sql.store import Session
 from quorumquake.harness.config.command_options import ISOLATION, IsolationOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import RUN
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, require_names, worst_code
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import RunFolder, write_whole
+from quorumquake.harness.outcomes.isolation import CODES, EVIDENCE, LevelRun, Survey, level_row
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.isolation import CODES, EVIDENCE, LevelRun, Survey, level_row
 from quorumquake.reports.isolation_page import render_survey, survey_text
+from quorumquake.reports.pace import paced_say
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.wording import summary
@@ -63,12 +64,13 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
     common = {name: value for name, value in typed.items() if name in RUN}
     common |= {"cluster": url, "seed": seed, "time-limit": options.time_limit_s, "locks": "optimistic", "rate": RATE}
     say(f"testing {count(len(runs), 'isolation level')} of {server}, seed {seed}")
+    say_progress = paced_say()
     codes: list[ExitCode] = []
     trials: dict[str, list[PredicateTrial]] = {level: [] for level in runs}
     try:
         for level, done in runs.items():
-            _run_workloads(level, done, common, folder.path)
-            say(f"  {level}: predicates")
+            _run_workloads(level, done, common, folder.path, say_progress)
+            say_progress(f"  {level}: predicates")
             trials[level] = try_predicates(Session(url, server, level), typed.get("concurrency", CONNECTIONS))
             write_whole(folder.path / level / EVIDENCE, msgspec.json.encode(trials[level]))
     except (KeyboardInterrupt, EnvironmentFailure) as error:
@@ -90,10 +92,12 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
     return code
 
 
-def _run_workloads(level: str, done: list[LevelRun], common: Mapping[str, Any], folder: Path) -> None:
+def _run_workloads(
+    level: str, done: list[LevelRun], common: Mapping[str, Any], folder: Path, say_progress: Callable[[str], None]
+) -> None:
     """Run each workload at an isolation level, and append each result to ``done`` as soon as it is judged."""
     for workload in WORKLOADS:
-        say(f"  {level}: {workload}")
+        say_progress(f"  {level}: {workload}")
         plan = plan_run(spec_of(workload, {**common, "isolation": level, "out": str(folder / level)}, {}))
         finished = run(plan)
         results = finished.results

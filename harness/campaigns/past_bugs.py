@@ -15,6 +15,7 @@ from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
 from quorumquake.harness.campaigns.past_bug_conditions import CONDITIONS
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import RunTrial, Trial
+from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.errors import ExitCode, require_names
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.steps import Trace
@@ -22,9 +23,10 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.scenario import read_scenario
-from quorumquake.reports.many_runs import LiveRuns, RunOutcome
+from quorumquake.reports.live_runs import LiveRuns
 
 SCENARIOS: Final = Path(__file__).parents[2] / "examples" / "tikv-bugs"  # a link in a checkout, a copy in a wheel
 LATE_NS: Final = SECOND  # a fault that begins later than this may miss the faults that it should overlap
@@ -43,14 +45,15 @@ def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path |
     options = {name: value for name, value in typed.items() if name != "format"}
     trials = {name: _trial_of(files[name], options) for name in names or files}
     outcomes: dict[str, RunOutcome] = {}
-    with LiveRuns(len(trials)) as live, processes(simulated=False) as executor:
+    with LiveRuns(len(trials), details=True) as live, processes(simulated=False) as executor:
 
         def on_end(name: str, outcome: RunOutcome) -> None:
             outcomes[name] = unknown_without_sequence(name, outcome, trials[name])
             live.end(name, outcomes[name])
 
         run_trials(trials, executor, on_end)
-    return publish({name: outcomes[name] for name in trials}, typed.get("format"), junit_file)
+    output = output_of({**typed, "details": True})  # each scenario is another bug, so each needs its own verdict
+    return publish({name: outcomes[name] for name in trials}, output, junit_file)
 
 
 def _trial_of(file: Path, options: Mapping[str, Any]) -> Trial:

@@ -37,6 +37,7 @@ _REPEAT_S: Final = 2.0  # a run does not see a signal that comes between two of 
 _BLOCK: Final = 1 << 16  # bytes
 
 _stopping = threading.Event()  # a signal has asked this program to stop
+_announcing = threading.Lock()  # held until the program has said that it stops
 _working = threading.Event()  # this is a worker process whose task has begun
 
 
@@ -58,9 +59,10 @@ def _watch_signals(limit_s: int) -> None:
         while os.read(reading, 1)[0] not in STOPPING:
             pass
         signal.alarm(limit_s)
-        _stopping.set()
-        if not limit_s:
-            say("stopping: the run ends when its faults are undone")
+        with _announcing:
+            _stopping.set()
+            if not limit_s:
+                say("stopping: the run ends when its faults are undone")
 
     threading.Thread(target=watch, daemon=True).start()
     signal.set_wakeup_fd(writing, warn_on_full_buffer=False)
@@ -87,6 +89,8 @@ def processes(*, simulated: bool, patience_s: float = _PATIENCE_S) -> Iterator[E
     workers = (os.cpu_count() or 1) if simulated else 1
     with _ProcessExecutor(workers, patience_s if simulated else math.inf) as executor:
         yield executor
+    if _announcing.acquire(timeout=_PATIENCE_S):  # the end of the program would cut that message off
+        _announcing.release()
 
 
 def call_in_process(stop: threading.Event, fn: Callable[..., R], *args: Any) -> R:

@@ -17,10 +17,12 @@ from quorumquake.harness.campaigns.workers import workers
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, require_names, worst_code
 from quorumquake.harness.core.text import count
+from quorumquake.harness.outcomes.selftest import PlantedBugRow
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import Scenario, write_scenario
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.selftest import PlantedBugRow, selftest_text, write_table
+from quorumquake.reports.pace import paced_say
+from quorumquake.reports.selftest import selftest_text, write_table
 
 MOST_RUNS: Final = 100
 
@@ -41,11 +43,12 @@ def selftest(names: Sequence[str], form: str | None, scenarios: Path | None, tab
     chosen = [name for name in BUGS if name in names or not names]
     rows: dict[str, PlantedBugRow] = {}
     codes = []
+    say_progress = paced_say()
 
     def on_end(position: int, found: tuple[PlantedBugRow, Scenario | None]) -> None:
         name = chosen[position]
         rows[name], scenario = found
-        say(f"{len(rows)} of {len(chosen)}: {rows[name].headline()}")
+        say_progress(f"{len(rows)} of {len(chosen)}: {rows[name].headline()}")
         if scenarios and scenario:
             scenarios.mkdir(parents=True, exist_ok=True)
             write_scenario(scenarios / f"{name}.toml", scenario)

@@ -12,17 +12,21 @@ from quorumquake.harness.campaigns.loop import Counted, Limits, Source, carry_ou
 from quorumquake.harness.campaigns.simulated.draw import RunSearch
 from quorumquake.harness.campaigns.trial import SimulatedTrial
 from quorumquake.harness.campaigns.workers import Worker, workers
+from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import read_regular, write_whole
+from quorumquake.harness.outcomes.simulated import SearchFinding, SearchSummary
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.clusters import make_cluster, why_unsupported
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.reports.pace import paced_say
+from quorumquake.reports.search import soak_screen
 from quorumquake.workloads.parts.registry import WORKLOADS
 
 _SAY_EVERY: Final = 100  # runs
@@ -42,7 +46,7 @@ class CommitTally(msgspec.Struct):
     findings: list[str] = []
 
 
-def soak(runs: int, file: Path | None, form: str | None) -> ExitCode:
+def soak(runs: int, file: Path | None, output: DetailedOutput) -> ExitCode:
     """Carry out runs of all workloads with all faults and modes, and add them to the tally in ``file``.
 
     Raises:
@@ -53,11 +57,15 @@ def soak(runs: int, file: Path | None, form: str | None) -> ExitCode:
         if carry_out(source, pool, Limits(trials=runs)):
             say("interrupted")
             source.codes.append(ExitCode.INTERRUPTED)
-    source.say_progress()
+    code = worst_code(source.codes)
     total = sum(each.runs for each in source.tallies.values())
-    text = f"{count(source.tally.runs, 'run')} of this commit, {total:,} of all commits"
-    show(as_json(source.tallies) if form == "json" else text)
-    return worst_code(source.codes)
+    totals = f"{count(source.tally.runs, 'run')} of this commit, {total:,} of all commits"
+    if output.format == "json" or output.details:
+        say(source.progress())
+        show(as_json(source.tallies) if output.format == "json" else totals)
+    else:
+        show(source.screen(code, totals))
+    return code
 
 
 class _SoakRuns(Source[RunOutcome]):
@@ -72,6 +80,8 @@ class _SoakRuns(Source[RunOutcome]):
         self.codes = [ExitCode.VALID]
         self._first = self._next = sum(each.runs for each in self.tallies.values())
         self._searches = _searches()
+        self._ended = SearchSummary("", 0)  # the runs of this call
+        self._say_progress = paced_say()
 
     def draw(self, worker: Worker) -> SimulatedTrial:
         del worker
@@ -81,7 +91,8 @@ class _SoakRuns(Source[RunOutcome]):
     def record(self, place: int, outcome: RunOutcome, worker: Worker) -> Counted:
         del worker
         if place and place % _SAY_EVERY == 0:
-            self.say_progress()
+            self._say_progress(self.progress())
+        self._ended.add(outcome)
         self.tally.runs += 1
         self.tally.operations += int(outcome.measures.get("operations", 0))
         if not outcome.findings:
@@ -89,6 +100,8 @@ class _SoakRuns(Source[RunOutcome]):
         command = _draw(self._searches, self._first + place).command_line()
         self.codes.append(outcome.code)
         self.tally.findings.append(command)
+        found = SearchFinding(outcome.findings[0].name, place + 1, outcome.code, outcome.summary, command)
+        self._ended.findings.append(found)
         say(f"{outcome.findings[0].name}: {outcome.summary}\n  repeat: {command}")
         return Counted.FOUND
 
@@ -96,10 +109,16 @@ class _SoakRuns(Source[RunOutcome]):
         if self._file:
             write_whole(self._file, msgspec.json.format(msgspec.json.encode(self.tallies)) + b"\n")
 
-    def say_progress(self) -> None:
-        """Print the numbers of this commit."""
+    def progress(self) -> str:
+        """Return the numbers of this commit."""
         tally = self.tally
-        say(f"{count(tally.runs, 'run')} of this commit, {len(tally.findings)} with an anomaly or an error")
+        return f"{count(tally.runs, 'run')} of this commit, {len(tally.findings)} with an anomaly or an error"
+
+    def screen(self, code: ExitCode, totals: str) -> str:
+        """Return the outcome of the runs of this call in short. ``totals`` counts the runs in the tally."""
+        names = [search.base.workload for search in self._searches]
+        used = {names[number % len(names)] for number in range(self._first, self._first + self._ended.runs)}
+        return soak_screen(self._ended, code, {name: name in used for name in WORKLOADS}, totals)
 
 
 def _read(file: Path | None) -> dict[str, CommitTally]:

@@ -16,10 +16,16 @@ from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_table import Option
 from quorumquake.harness.config.options import RUN, RUNNING_CODE
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.history.run_folder import LATEST, RunFolder, make_latest_beside, read_if_sound, read_json
+from quorumquake.harness.history.run_folder import (
+    FUZZ_RESULT,
+    LATEST,
+    RunFolder,
+    make_latest_beside,
+    read_if_sound,
+    read_json,
+)
 
 TALLY: Final = "tally.json"
-FUZZ_RESULT: Final = "fuzz.json"
 ROUNDS: Final = "rounds"
 RUNS_IN_MEMORY: Final = "simulated"
 PROGRAMS: Final = "programs"

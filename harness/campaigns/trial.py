@@ -16,7 +16,7 @@ from quorumquake.checkers.run.outline import compared_reads
 from quorumquake.checkers.run.reads import measure_reads
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.harness.check.findings import failure_finding, findings_of
+from quorumquake.harness.check.findings import failure_finding, findings_of, reported_findings
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, describe
 from quorumquake.harness.core.finding import Finding
@@ -24,11 +24,13 @@ from quorumquake.harness.core.op import WORKLOAD_ERROR
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE
 from quorumquake.harness.history.history import History
+from quorumquake.harness.outcomes.trial import Effort, RunOutcome
 from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import judge
-from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.reports.run_facts import run_facts
+from quorumquake.reports.run_warnings import warnings_of
 from quorumquake.reports.statistics import measure, overview
 from quorumquake.reports.wording import first_finding, headline, incident_summary, incident_words, summary
 
@@ -80,6 +82,7 @@ class RunTrial(Trial):
         results = finished.results
         seen = overview(finished.history, self.spec.concurrency)
         reads = compared_reads(finished.history, self.spec.zones, results) or {}
+        facts = {} if self.spec.simulated else run_facts(finished.folder)
         text = finished.failure
         if not text and results.anomalies():
             told = incident_summary(results) if incident_words(results) else ""
@@ -98,6 +101,9 @@ class RunTrial(Trial):
             left_out=results.left_out,
             info_errors=_info_errors(finished),
             findings=findings_of(results),
+            reported=reported_findings(results) or msgspec.UNSET,
+            warnings=list(warnings_of(results)) or msgspec.UNSET,
+            effort=Effort(seen.ok, seen.served_share, facts.get("database") or facts.get("versions", "")),
         )
 
 

@@ -15,8 +15,9 @@ from quorumquake.harness.check.readings import Readings
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.epoch_folder import open_history
-from quorumquake.harness.history.history import History, load_as_it_is
+from quorumquake.harness.history.history import History
 from quorumquake.harness.history.importers.detection import with_meaning
+from quorumquake.harness.history.importers.loading import load_as_it_is
 from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.source import Source
 

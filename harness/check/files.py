@@ -1,57 +1,39 @@
-"""Judges files with histories: runs the checkers and merges their verdicts into ``Results``.
-
-``one_history.py`` checks the histories of runs.
-"""
+"""Judges a history that has no run folder, such as that of another tool. ``one_history.py`` checks those of runs."""
 
 from __future__ import annotations
 
 import functools
 import math
-import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
-import msgspec
 from msgspec import UNSET
 
-from quorumquake.checkers.client_library import DroppedWrites, excuse
-from quorumquake.checkers.evidence import merge, run_checks
 from quorumquake.checkers.incidents.diagnosis import with_incidents
 from quorumquake.checkers.kind_detection import UnknownKind, detect_kind
 from quorumquake.checkers.kinds import BANK, BANK_TOTALS, REGISTER, RW_REGISTER, Kind, kind_of
 from quorumquake.checkers.known import accept
-from quorumquake.checkers.models import CAUSAL, LINEARIZABLE, TRANSACTIONAL_CAUSAL, together
+from quorumquake.checkers.models import LINEARIZABLE
 from quorumquake.checkers.older_histories import missing_checks
-from quorumquake.checkers.store.old_reads import UnconfirmedReads
 from quorumquake.checkers.untimed import Untimed, judgeable
 from quorumquake.harness.check.readings import Readings
-from quorumquake.harness.config.command_options import HistoryOptions
+from quorumquake.harness.check.verdicts import Report, ignore, merged, require_models, require_whole, run_checkers
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.op import SET_UP
 from quorumquake.harness.core.replaced import replaces
-from quorumquake.harness.core.verdict import Results, Validity, Verdict, exit_code
+from quorumquake.harness.core.verdict import Results, Validity, exit_code
 from quorumquake.harness.history.columns import OK_CODE
-from quorumquake.harness.history.epoch_folder import COMMON, is_of_long_run, open_history
-from quorumquake.harness.history.history import History, load_as_it_is
+from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
+from quorumquake.harness.history.history import History
 from quorumquake.harness.history.importers.detection import with_meaning
+from quorumquake.harness.history.importers.loading import each_op, load_as_it_is
 from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.importers.records import is_ours
-from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.run_folder import is_in_run
 from quorumquake.harness.history.source import Source
-
-_SEARCH_SHARE: Final = 0.9  # of the time limit; the rest is for explaining the anomalies
-
-Report = Callable[[Results], None]
-
-
-def ignore(results: Results) -> None:
-    """Do not report intermediate results."""
-    del results
 
 
 @replaces(tell="report")
@@ -218,111 +200,3 @@ def initial_in(source: Source, initial: Any) -> Any:
     """Return ``initial``, the registers' first value; None (nil) if it is unset and this harness wrote the history."""
     file = Path(source.name)
     return None if initial is UNSET and (is_in_run(file) or is_of_long_run(file) or is_ours(source)) else initial
-
-
-def require_models(models: Sequence[str], kind: Kind) -> None:
-    """Raise a UsageError if the checkers of the kind do not decide one of these models."""
-    if models and not kind.models:
-        raise UsageError(f"a {kind.name} history is not judged by consistency models; omit --model")
-    for model in models:
-        if model not in kind.models:
-            if model == CAUSAL and TRANSACTIONAL_CAUSAL in kind.models:
-                raise UsageError(f"{model} is a model of registers; of transactions ask for {TRANSACTIONAL_CAUSAL}")
-            raise UsageError(f"{model} is no model of {kind.name} histories; theirs are {', '.join(kind.models)}")
-
-
-def require_whole(history: History) -> None:
-    """Raise a UsageError if the history is an extract of a long run that would show false anomalies.
-
-    Such an extract has reads without their writes, or joins several banks that each have their own money.
-    """
-    file = Path(history.source.name)
-    if file.name == COMMON and is_of_long_run(file):
-        raise UsageError(f"{file} has reads without their writes: check the folder of the run")
-    if SET_UP in history.f_names and "writer" in history.rows:
-        raise UsageError(
-            f"{history.source.name} has several epochs of a bank, each with its own money: check the folder of the "
-            f"run, or convert one of its epochs, such as RUN/epochs/00001"
-        )
-
-
-def run_checkers(
-    checkers: Sequence[Checker], history: History, context: CheckContext, about: Results, report: Report
-) -> list[Verdict]:
-    """Run the checkers on a history, and return their verdicts.
-
-    ``report`` receives intermediate results: the run's description ``about`` with the verdicts so far.
-    """
-    unconfirmed = UnconfirmedReads(history)
-
-    def report_certain(results: Results) -> None:
-        if report is not ignore and not unconfirmed.matter(results.verdicts):
-            report(results)
-
-    verdicts = _run_once(checkers, history, context, about, report_certain)
-    return unconfirmed.settle(verdicts, lambda other: _run_once(checkers, other, context, about, ignore))
-
-
-def _run_once(
-    checkers: Sequence[Checker], history: History, context: CheckContext, about: Results, report: Report
-) -> list[Verdict]:
-    excused = isinstance(checkers[0], DroppedWrites)  # it is the first, so that intermediate results are excused, too
-    verdicts: dict[str, Verdict] = {}
-
-    def add(verdict: Verdict) -> None:
-        verdicts[verdict.checker] = _numbered(verdict, history)
-        found = [msgspec.structs.replace(each) for each in verdicts.values()]
-        if excused:
-            excuse(found)
-        models = together([about.models, *(each.models for each in found)])
-        valid = False if any(each.valid is False for each in found) else "unknown"
-        report(msgspec.structs.replace(about, valid=valid, models=models, verdicts=found))
-
-    report(about)
-    context.report = add
-    final = [_numbered(verdict, history) for verdict in run_checks(checkers, history, context)]
-    if excused:
-        excuse(final)
-        final.append(final.pop(0))  # its anomalies matter less than those of the other checkers
-    return final
-
-
-def merged(about: Results, verdicts: list[Verdict], history: History, *, sha256: bool = True) -> Results:
-    """Return a copy of the results ``about`` with the checkers' verdicts, the overall verdict and the exit code."""
-    valid = merge(verdicts)
-    reading = about.reading
-    if reading is not None:
-        assumed = dict.fromkeys([*reading.assumed, *(each for verdict in verdicts for each in verdict.assumed)])
-        reading = msgspec.structs.replace(reading, assumed=list(assumed))
-    return msgspec.structs.replace(
-        about,
-        reading=reading,
-        stage="judged",
-        valid=valid,
-        exit_code=int(exit_code(valid, interrupted=about.interrupted)),
-        models=together(verdict.models for verdict in verdicts),
-        verdicts=verdicts,
-        history_sha256=history.sha256() if sha256 else "",
-        took_s=sum(verdict.took_s for verdict in verdicts),
-    )
-
-
-def _numbered(verdict: Verdict, history: History) -> Verdict:
-    """Replace the positions of operations by their indices in the file, which may not count densely from 0."""
-    anomalies = [
-        msgspec.structs.replace(
-            anomaly,
-            ops=[history.number(op) for op in anomaly.ops],
-            cycle=[
-                msgspec.structs.replace(edge, source=history.number(edge.source), target=history.number(edge.target))
-                for edge in anomaly.cycle
-            ],
-        )
-        for anomaly in verdict.anomalies
-    ]
-    return msgspec.structs.replace(verdict, anomalies=anomalies)
-
-
-def search_deadline(options: HistoryOptions) -> float:
-    """Return the ``time.process_time()`` at which checkers that start now give up: after 90 % of the time limit."""
-    return time.process_time() + options.check_timeout_s * _SEARCH_SHARE

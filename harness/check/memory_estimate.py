@@ -14,11 +14,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.kind_detection import detect_kind
-from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.history.importers.detection import with_meaning
-from quorumquake.harness.history.importers.names import Given
-from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.memory import ADDRESS_SPACE, GB, MB, Memory, Room, amount
 
@@ -35,7 +30,6 @@ LEAST: Final = 32 * MB  # to end a run whose check takes less would not help
 _LIBRARIES: Final = 200 * MB  # of address space, which they reserve and do not use
 SIMULATED: Final = 700  # bytes that the simulated cluster keeps of each operation
 _USUAL_NUMBERS: Final = 8  # of any operation: index, time, process and a value, in both entries
-_HEAD: Final = 128 << 10  # bytes from which the kind is guessed
 
 # The size of a history is guessed from a sample of its bytes, in any format and without parsing it.
 _WINDOWS: Final = 256
@@ -140,9 +134,7 @@ OF_WORKLOADS: Final[Mapping[str, Profile]] = {
     "tso": Profile(Cost(300, 0), 7),
     "withdraw": Profile(Cost(500, 29), 18),
 }
-_ANY_KIND: Final = Cost(300, 100)  # like a set, whose first read may come late
 _ANY_WORKLOAD: Final = Profile(Cost(500, 50), 20)  # most of it is the checker of snapshots
-_SPREADSHEET: Final = Cost(680, 8)  # the reader's, which has all rows in memory
 
 
 def profile_of(workload: str) -> Profile:
@@ -150,43 +142,9 @@ def profile_of(workload: str) -> Profile:
     return OF_WORKLOADS.get(workload, _ANY_WORKLOAD)
 
 
-def need_of_file(source: Source, kind: str | None, columns: Mapping[str, str] | None = None) -> float:
-    """Estimate the bytes of memory to check a history without a run folder; 0 if it is small or not a history."""
-    head = None if source.size < SMALL else _head(source, columns)
-    if head is None:
-        return 0
-    try:
-        cost = OF_KINDS.get(kind or detect_kind(each_op(head)).name, _ANY_KIND)
-    except UsageError:  # the whole file may show its kind
-        cost = _ANY_KIND
-    extent = extent_of(source)
-    return max(cost.of(extent), _SPREADSHEET.of(extent) if head.mapping else 0)
-
-
-def need_of_conversion(source: Source, columns: Mapping[str, str] | None = None) -> float:
-    """Estimate the bytes of memory that ``convert`` needs; 0 except for a large spreadsheet, which it loads whole."""
-    head = None if source.size < SMALL else _head(source, columns)
-    return _SPREADSHEET.of(extent_of(source)) if head and head.mapping else 0
-
-
 def need_of_run(source: Source, workload: str) -> float:
     """Estimate the bytes of memory to check the history of a run; 0 if it is small."""
     return profile_of(workload).cost.of(extent_of(source)) if source.size >= SMALL else 0
-
-
-def _head(source: Source, columns: Mapping[str, str] | None) -> Source | None:
-    """Return the first lines as a history of their own, so that reading them leaves no warnings on ``source``."""
-    text = source.read(0, _HEAD)
-    head = Source.of(text[: text.rfind(b"\n")], source.name)  # without a line break, a record may be incomplete
-    try:
-        return with_meaning(_readable, head, Given(columns))
-    except (UsageError, OSError):  # the reader of the whole file reports it
-        return None
-
-
-def _readable(source: Source) -> Source:
-    list(each_op(source))
-    return source
 
 
 def is_notable(need: float, room: Room | None) -> bool:

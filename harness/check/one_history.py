@@ -10,13 +10,11 @@ import msgspec
 
 from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.diagnosis import with_incidents
-from quorumquake.checkers.kinds import LIST_APPEND, RW_REGISTER
 from quorumquake.checkers.library.blame import is_only_of_cluster
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.run.coverage import Coverage
-from quorumquake.cluster.sql.claims import REPEATABLE_READ, TIDB, WITH_LOCKS, level_claim, product_of, with_lag
-from quorumquake.harness.check.files import Report, ignore, merged, require_whole, run_checkers
 from quorumquake.harness.check.stored_run import read_description
+from quorumquake.harness.check.verdicts import Report, ignore, merged, require_whole, run_checkers
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import unknown_name
@@ -28,6 +26,7 @@ from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.tested_system import system_of
 from quorumquake.nemesis.registry import NEMESES, beyond_assumptions
 from quorumquake.workloads.parts.modes import Modes
 from quorumquake.workloads.parts.registry import make_workload, traits_of
@@ -94,13 +93,12 @@ class Check:
         faults = {name: NEMESES[name].kinds for name in self._faults.injected}
         if spec.operations is not None:  # the author of the scenario decides how many operations are enough
             return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes, named=self._faults.asked)
-        concurrent = "transactions" if spec.uses_sql else "operations"
         return Coverage(
             **minimums,
             faults=faults,
             modes=required_modes(self.features, self.workload),
             limit_ns=spec.time_limit_ns,
-            overlap=concurrent if spec.needs_overlap else "",
+            overlap=system_of(spec).overlapping if spec.needs_overlap else "",
             counts_modes=settings.counts_modes,
             optional=self._faults.added,
             named=self._faults.asked,
@@ -192,22 +190,6 @@ def required_modes(features: Features, workload: Workload) -> tuple[str, ...]:
     return (*traits_of(workload).own_modes, *asked)
 
 
-def has_tikv_transactions(server: str, level: str | None, reader: str) -> bool:
-    """Return whether an SQL run uses TiDB at repeatable read, without a ``reader`` (a separate server for reads).
-
-    Only then do its transactions have TiKV's modes and timestamp guarantees.
-    """
-    return product_of(server) == TIDB and level == REPEATABLE_READ and not reader
-
-
 def claim_of(spec: RunSpec, workload: Workload) -> str:
-    """Return the model that a run must satisfy: the claim of its workload, or that of the level of its database."""
-    if not spec.uses_sql or not tests_the_level(workload):
-        return workload.claim
-    model = WITH_LOCKS if spec.locks == "pessimistic" else level_claim(spec.server, spec.isolation).model
-    return with_lag(model, spec.server) if spec.reader else model
-
-
-def tests_the_level(workload: Workload) -> bool:
-    """Return whether a workload runs arbitrary transactions, and so tests the isolation level, not an application."""
-    return traits_of(workload).kind in (LIST_APPEND, RW_REGISTER)
+    """Return the consistency model that a run must satisfy."""
+    return system_of(spec).claim(spec, workload)

@@ -12,11 +12,10 @@ from quorumquake.checkers.run.outline import Outline
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.store.old_data import NAME, LastState, OldEpoch
-from quorumquake.cluster.sql.claims import READ_UNCOMMITTED, level_claim
-from quorumquake.harness.check.files import Report, ignore
 from quorumquake.harness.check.merge import ONCE_IS_ENOUGH, Merger
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import Checked, check_epoch, history_of, load_common, read_state
+from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker
@@ -29,6 +28,7 @@ from quorumquake.harness.history.faults import faults_of, with_faults
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, read_regular
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.tested_system import system_of
 from quorumquake.reports.epoch_words import EPOCHS
 from quorumquake.workloads.parts.epochs import InEpochs
 
@@ -240,9 +240,7 @@ def why_reads_may_lag(spec: RunSpec, models: Sequence[str]) -> str:
         model.startswith(("strict-", "linearizable", "strong-")) and "session" not in model for model in models
     ):
         return "the requested models permit stale reads"
-    if spec.uses_sql and (level_claim(spec.server, spec.isolation).assumed or spec.isolation == READ_UNCOMMITTED):
-        return f"no source says that reads of {spec.server} at {spec.isolation} return what was committed last"
-    return ""
+    return system_of(spec).why_reads_may_lag(spec)
 
 
 def _slowed(folder: RunFolder) -> list[str]:

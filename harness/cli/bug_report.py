@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import shlex
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -19,19 +20,20 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
-from quorumquake.harness.core.known import Recognition
-from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, read_if_sound, write_whole
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.reports.bug_report.archive import ARCHIVE, pack_run
 from quorumquake.reports.bug_report.clean_copy import SHRUNK_SCENARIO, CleanCopy
 from quorumquake.reports.bug_report.facts import issue_facts
+from quorumquake.reports.bug_report.known_bugs import known_advice
 from quorumquake.reports.bug_report.markdown import IssueFacts, issue_text
-from quorumquake.reports.bug_report.program import program_facts, program_tracker
+from quorumquake.reports.bug_report.program import program_anomaly, program_facts, program_tracker
 from quorumquake.reports.bug_report.trackers import TIKV, Tracker, tracker_of
 from quorumquake.reports.console import say, show
 from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
+from quorumquake.reports.index import find_runs
 from quorumquake.reports.run_facts import store_versions
 from quorumquake.reports.story.build import build_story
 from quorumquake.reports.story.model import Story
@@ -39,6 +41,7 @@ from quorumquake.reports.wording import leading_anomaly
 
 ISSUE: Final = "bug-report.md"
 _NOT_REAL: Final = "a bug report is for a run on a real TiKV, not on the simulation, SQL or a service"
+_NAMED_RUNS: Final = 5  # in an error, at most
 
 
 def write_bug_report(target: str, out: Path | None, *, with_cluster_details: bool) -> ExitCode:
@@ -51,7 +54,7 @@ def write_bug_report(target: str, out: Path | None, *, with_cluster_details: boo
         EnvironmentFailure: the files cannot be written.
     """
     search = search_folder_at(Path(target))
-    folders = _folders_of_findings(search, Path(target)) if search else [RunFolder.open(Path(target)).path]
+    folders = _folders_of_findings(search, Path(target)) if search else [_folder_of_run(Path(target))]
     hid_cluster = False
     for number, folder in enumerate(folders, start=1):
         place = folder if out is None else out if len(folders) == 1 else out / f"finding-{number}"
@@ -69,6 +72,28 @@ def write_bug_report(target: str, out: Path | None, *, with_cluster_details: boo
         say("your cluster's logs, settings and bounds of regions are left out; --with-cluster-details adds them")
     say("nothing was sent. Read both files before you publish them: they have the names and addresses of the servers")
     return ExitCode.VALID
+
+
+def _folder_of_run(target: Path) -> Path:
+    """Return the folder of a run. Raises UsageError, which names the runs to report if ``target`` has runs below it."""
+    try:
+        return RunFolder.open(target).path
+    except UsageError:
+        if not (runs := list(find_runs(target))):
+            raise
+    failed = sorted(printable(str(run.path), 300) for run in runs if _has_failed(run))
+    listing = shlex.join(["quorumquake", "list", "runs", "--out", str(target)])
+    problem = f"{target} is not a run, but has {count(len(runs), 'run')} below it"
+    if not failed:
+        raise UsageError(f"{problem}, and none has anything to report; `{listing}` shows their verdicts")
+    named = ", ".join(failed[:_NAMED_RUNS])
+    raise UsageError(f"{problem}. Name one that is not valid or broke a rule: {named}; `{listing}` shows all")
+
+
+def _has_failed(run: RunFolder) -> bool:
+    """Return whether a run is not valid, or has a broken rule that is not accepted."""
+    results = read_if_sound(run.results, Results)
+    return results is None or results.valid is not True or bool(results.only_reported())
 
 
 def _folders_of_findings(search: Path, target: Path) -> list[Path]:
@@ -102,14 +127,15 @@ def _report_programs(folder: Path, out: Path, *, with_cluster_details: bool) -> 
         raise UsageError(f"{folder} is not the folder of a finding of fuzz")
     hides_cluster = not parse_cluster(result.cluster).owned and not with_cluster_details
     tracker = program_tracker(result, finding)
+    facts = program_facts(result, finding, hides_cluster=hides_cluster)
     with _clean_copy(RunFolder(source), out, hides_cluster=hides_cluster) as copy:
         copy.fill_from_fuzz(folder.name if finding else "")
-        _write_files(copy, program_facts(result, finding, hides_cluster=hides_cluster), None, tracker, out)
-    return [tracker.advice(), *_known_advice(finding.recognised if finding else None)], hides_cluster
+        _write_files(copy, facts, None, tracker, out)
+    return [*known_advice([program_anomaly(finding)]), *_filing_advice(tracker, facts)], hides_cluster
 
 
-def _known_advice(recognised: Recognition | None) -> list[str]:
-    return [recognised.sentence] if recognised else []
+def _filing_advice(tracker: Tracker, facts: IssueFacts) -> list[str]:
+    return [tracker.advice(), f"suggested title: {facts.short_title}"]
 
 
 def _write_files(copy: CleanCopy, facts: IssueFacts, story: Story | None, tracker: Tracker, out: Path) -> None:
@@ -150,16 +176,16 @@ def _write_from_copy(copy: CleanCopy, spec: RunSpec, out: Path, whole: Results, 
     position = results.anomalies().index(leading_anomaly(results)) if results.anomalies() else 0
     anomaly, cleaned = ((each.anomalies() or each.only_reported())[position] for each in (whole, results))
     tracker = tracker_of(whole, anomaly, spec.library.name if spec.library else spec.client, cluster)
-    facts = issue_facts(copy, results, cleaned)
+    facts = issue_facts(copy, spec, results, cleaned)
     if facts.shrunk:
         copy.add(SHRUNK_SCENARIO, facts.shrunk.scenario)
     _write_files(copy, facts, None if anomaly.rule else story, tracker, out)
     may_be_known = spec.change_feed and anomaly.name == CRASH and tracker.project == TIKV.project
     known = feed_panic_notes(store_versions(cluster.get("stores"))) if may_be_known else []
     return [
-        tracker.advice(),
-        *_known_advice(anomaly.recognised),
+        *known_advice([anomaly, *whole.anomalies(), *whole.only_reported()]),
         *(f"compare the panic first: {note}" for note in known),
+        *_filing_advice(tracker, facts),
     ]
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import importlib
+import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import ModuleType
@@ -14,7 +15,7 @@ import click
 from quorumquake.harness.cli.help_layout import GroupedOption, heading_of
 from quorumquake.harness.config.option_table import Group, Option
 from quorumquake.harness.config.option_types import FLAG, PAIRS
-from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.errors import ExitCode, UsageError
 
 
 def takes(*tables: Mapping[str, Option]) -> Callable[[Callable[..., ExitCode]], Callable[..., ExitCode]]:
@@ -60,6 +61,30 @@ def path_option(name: str, help_: str, group: Group = Group.GENERAL, metavar: st
     """Return a decorator that adds an option whose value is a ``Path``. TOML files have no key for such an option."""
     path = click.Path(path_type=Path)
     return click.option(name, cls=GroupedOption, heading=group, metavar=metavar, type=path, help=help_)
+
+
+def output_file_option(name: str, help_: str, group: Group = Group.GENERAL) -> Callable[..., Any]:
+    """Like ``path_option``, for a file that the command writes at its end. The option creates the file's folder."""
+
+    def prepare(context: click.Context, parameter: click.Parameter, file: Path | None) -> Path | None:
+        del context, parameter
+        if file is not None and (problem := _prepare_folder(file)):
+            raise UsageError(f"{name}: cannot write {file}: {problem}")
+        return file
+
+    path = click.Path(path_type=Path)
+    return click.option(name, cls=GroupedOption, heading=group, metavar="FILE", type=path, callback=prepare, help=help_)
+
+
+def _prepare_folder(file: Path) -> str:
+    """Create the folder of a file. Return why the file cannot be written; empty if it can."""
+    try:
+        if file.is_dir():
+            return "it is a folder"
+        file.parent.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        return f"cannot create the folder {file.parent}: {error.strerror}"
+    return "" if os.access(file.parent, os.W_OK | os.X_OK) else f"the folder {file.parent} is not writable"
 
 
 def load(module: str) -> ModuleType:

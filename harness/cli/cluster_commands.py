@@ -16,6 +16,7 @@ from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_aban
 from quorumquake.cluster.hosts.docker.remote import require_unlocked
 from quorumquake.cluster.restored_docker import RestoredCluster
 from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned, layout_of
+from quorumquake.harness.campaigns.tally import PROGRAMS, Tally, kind_of_search, read_tally, search_folder_at
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config.cluster_choice import KEPT, parse_cluster
 from quorumquake.harness.config.given_options import read_file
@@ -27,15 +28,15 @@ from quorumquake.harness.history.run_folder import Journal, RunFolder, open_entr
 from quorumquake.harness.run.servers import servers_of
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.nemesis.journal_healing import heal_from_journal
-from quorumquake.reports.console import as_json, say, show
+from quorumquake.reports.console import as_json, say, say_notes, show
+from quorumquake.reports.pace import paced_say
 
 
 def up(name: str, typed: dict[str, Any], config: Path | None) -> ExitCode:
     """Start a cluster, wait until it serves requests, and print the value of ``--cluster`` for it."""
     options = servers_of(typed, read_file(config, Path.cwd()))
     cluster = DockerCluster.new(options, name)
-    for note in cluster.setup.notes():
-        say(note)
+    say_notes(cluster.setup.notes())
     _start_to_stay(cluster)
     show(f"{KEPT}{name}")
     return ExitCode.VALID
@@ -90,7 +91,8 @@ def _start_to_stay(cluster: DockerCluster) -> None:
 
 
 async def _up(cluster: DockerCluster) -> None:
-    await cluster.start([], lambda step: say(f"{step} ..."))
+    say_progress = paced_say()
+    await cluster.start([], lambda step: say_progress(f"{step} ..."))
     await cluster.stop()
 
 
@@ -158,15 +160,20 @@ def heal(target: str) -> ExitCode:
 
 
 def _cluster_and_run(target: str) -> tuple[str, RunFolder | None]:
-    """Return the name of the kept cluster that ``target`` refers to, and the run folder if ``target`` is one."""
+    """Return the name of the kept cluster that ``target`` refers to, and its folder, of a run or of ``fuzz``."""
     if not Path(target).exists():
         choice = parse_cluster(target)
         return choice.place if choice.kept else target, None
-    folder = RunFolder.open(Path(target))
-    spec = read_spec(folder)
-    if spec.cluster_choice.kept:
-        return spec.cluster_choice.place, folder
-    raise UsageError(f"{target} ran on {spec.cluster}, not on a cluster that `quorumquake cluster up` had started")
+    search = search_folder_at(Path(target))
+    if search and kind_of_search(search) == PROGRAMS:
+        folder = RunFolder(search)
+        cluster = str(read_tally(search, Tally).given.get("cluster"))
+    else:
+        folder = RunFolder.open(Path(target))
+        cluster = read_spec(folder).cluster
+    if (choice := parse_cluster(cluster)).kept:
+        return choice.place, folder
+    raise UsageError(f"{target} ran on {cluster}, not on a cluster that `quorumquake cluster up` had started")
 
 
 async def _heal(cluster: DockerCluster, folder: RunFolder | None) -> list[str]:

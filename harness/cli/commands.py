@@ -4,58 +4,63 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping, Sequence
-from contextlib import closing, nullcontext
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
-from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.batch import announce_notes, run_many
-from quorumquake.harness.campaigns.folders import drafted_entries, open_anomalies, write_search_report
-from quorumquake.harness.campaigns.real_shrink.command import shrink_real_run
-from quorumquake.harness.campaigns.shrink import shrink as shrink_run
+from quorumquake.harness.campaigns.batch import run_many
+from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.tally import search_folder_at
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
-from quorumquake.harness.check.memory_estimate import forecast
 from quorumquake.harness.check.parts import Checked, history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
+from quorumquake.harness.cli.click_options import load
 from quorumquake.harness.cli.history_commands import (
+    FILES,
     announce_run,
-    check_file,
     history_options,
     in_run_folder,
     is_bare_history,
 )
-from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output
-from quorumquake.harness.config.command_options import ONLY_FOR_REAL_RUNS, HistoryOptions
+from quorumquake.harness.cli.run_checks import check_again, check_one_epoch
+from quorumquake.harness.cli.run_printing import (
+    announce_load,
+    forecast_memory,
+    print_plan,
+    run_and_print,
+)
+from quorumquake.harness.config.command_options import (
+    DETAILED_OUTPUT,
+    ONLY_FOR_REAL_RUNS,
+    HistoryOptions,
+    output_of,
+)
 from quorumquake.harness.config.given_options import read_file, with_typed
 from quorumquake.harness.config.options import CERTIFICATES, CLIENT, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
-from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.feature import sections_of
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
-from quorumquake.harness.run.clusters import settings_of, without_engine
-from quorumquake.harness.run.plan import Plan, plan_run, spec_of, unused_modes, used_client
+from quorumquake.harness.outcomes.trial import verdict_of
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.run.run import Finished
-from quorumquake.harness.run.run import run as run_plan
 from quorumquake.harness.run.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
-from quorumquake.harness.run.stored import check_of, features_of, write_report
+from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES, SETS
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
 from quorumquake.reports.html import write_epoch_report, write_file_report
 from quorumquake.reports.index import find_runs, write_index
-from quorumquake.reports.many_runs import verdict_of
-from quorumquake.reports.progress import LiveLine
-from quorumquake.reports.wording import left_out_words, tested_cluster
-from quorumquake.workloads.parts.registry import WORKLOADS, judges_only_timestamps, mistakes, summary, traits_of
+from quorumquake.reports.pace import paced_say
+from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, summary
 
 
 def run(
@@ -87,30 +92,35 @@ def run(
         UsageError: the arguments do not go together.
     """
     file = read_file(config, Path.cwd())
-    output_format = {**file, **typed}.get("format")
+    output = output_of({**file, **typed})
     with without_engine(say) if dry_run else nullcontext():
         before = _scenario_or_workload(scenario, workload, typed, file)
         spec = before.spec
         if seeds or repeat:
             _refuse_together(typed, seeds=seeds, repeat=repeat, dry_run=dry_run, save_scenario=save_scenario)
-            _announce_load(spec)
-            _forecast_memory(spec)
+            announce_load(spec)
+            forecast_memory(spec)
             seeded = [_with_seed(spec, seed, typed, file, is_scenario=bool(scenario)) for seed in seeds or ()]
-            return run_many(spec, seeded, repeat or 1, output_format, junit)
+            return run_many(spec, seeded, repeat or 1, output, junit)
         if junit:
             raise UsageError("--junit needs --seeds or --repeat")
         plan = plan_run(spec)
     if dry_run:
         command = spec.command_line() if scenario is None else f"quorumquake run --scenario {scenario}"
-        _print_plan(plan, command, output_format, save_scenario)
+        print_plan(plan, command, output.format, save_scenario)
         return ExitCode.VALID
-    finished = _run_and_print(plan, output_format)
+    finished = run_and_print(plan, output)
+    code = finished.code
     if save_scenario:
-        write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule, finished.results))
-        say(f"the scenario is in {save_scenario}")
-    if before.recorded is not None and not typed.keys() - {"out", "format"}:
+        code = try_writing(lambda: _save(save_scenario, scenario_of(plan.spec, plan.schedule, finished.results)), code)
+    if before.recorded is not None and not typed.keys() - {"out", *DETAILED_OUTPUT}:
         _compare_with_recorded(before.recorded, finished, spec)
-    return finished.code
+    return code
+
+
+def _save(file: Path, scenario: Scenario) -> None:
+    write_scenario(file, scenario)
+    say(f"the scenario is in {file}")
 
 
 def _with_seed(spec: RunSpec, seed: int, typed: dict[str, Any], file: dict[str, Any], *, is_scenario: bool) -> RunSpec:
@@ -121,18 +131,6 @@ def _with_seed(spec: RunSpec, seed: int, typed: dict[str, Any], file: dict[str, 
     if spec.docker is None or is_scenario:
         return dataclasses.replace(spec, seed=seed)
     return spec_of(spec.workload, typed | {"seed": seed}, file, may_choose_rate=True)
-
-
-def _print_plan(plan: Plan, command: str, output_format: str | None, save_scenario: Path | None) -> None:
-    """Print the fault schedule of a dry run below the ``command`` that would run it, and save its scenario if asked."""
-    _announce_skipped_faults(plan)
-    _announce_settings(plan)
-    _forecast_memory(plan.spec)
-    if save_scenario:
-        write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule))
-    show(
-        as_json(plan.schedule) if output_format == "json" else f"# {command}\n{plan.schedule.describe() or 'no faults'}"
-    )
 
 
 def _scenario_or_workload(
@@ -166,35 +164,6 @@ def _read_aloud(path: Path, typed: Mapping[str, Any]) -> Scenario:
     return scenario
 
 
-def _announce_skipped_faults(plan: Plan) -> None:
-    """Print the faults that the run leaves out, because a real cluster lacks them or the time limit is too short."""
-    if (skipped := plan.selection.describe_skipped()) and not plan.spec.simulated and plan.spec.faults is None:
-        say(f"faults that are not available here: {skipped}")
-    if plan.spec.left_out:
-        say(left_out_words(plan.spec.left_out))
-
-
-def _announce_settings(plan: Plan) -> None:
-    for note in plan.notes:
-        say(note)
-    announce_notes([plan.cluster], [plan.spec])
-    if settings := settings_of(plan.spec):
-        say(f"settings of TiKV: {', '.join(settings)}")
-    _announce_load(plan.spec)
-
-
-def _announce_load(spec: RunSpec) -> None:
-    if spec.has_auto_rate:
-        say(
-            f"--rate auto: {count(spec.concurrency, 'client')} without pauses, up to {spec.rate:,g} operations a second"
-        )
-
-
-def _forecast_memory(spec: RunSpec) -> None:
-    if sentence := forecast(features_of(spec)):
-        say(sentence)
-
-
 def _refuse_together(typed: Mapping[str, Any], **given: Any) -> None:
     """Raise a UsageError if more than one option in ``given`` is set, or if ``--seeds`` comes with ``--seed``."""
     names = [f"--{name.replace('_', '-')}" for name, value in given.items() if value]
@@ -217,36 +186,13 @@ def _compare_with_recorded(recorded: Recorded, finished: Finished, spec: RunSpec
         )
 
 
-def _run_and_print(plan: Plan, output_format: str | None) -> Finished:
-    """Announce a run, carry it out with a progress line, and print its outcome as text or JSON."""
-    spec = plan.spec
-    faults = f"faults: {', '.join(spec.nemesis)}" if spec.nemesis else "no faults"
-    if kubernetes := facilities_of(plan.cluster).kubernetes:
-        say(kubernetes.whereabouts())
-    say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")
-    _announce_skipped_faults(plan)
-    _announce_settings(plan)
-    _forecast_memory(spec)
-    if judges_only_timestamps(plan.workload):
-        name = type(plan.workload).__name__
-        say(f"{name} has neither `kind` nor `checkers`: only the timestamps of its transactions are checked")
-    with closing(LiveLine(spec.time_limit_ns)) as line:
-        finished = run_plan(plan, line)
-    if finished.failure:
-        say(finished.failure)
-    show(run_output(finished.results, finished.history, output_format, finished.folder, spec=spec).rstrip("\n"))
-    if finished.results.valid is True and traits_of(plan.workload).has_transactions and (line := unused_modes(spec)):
-        say(line)
-    return finished
-
-
 def report(target: str, typed: dict[str, Any]) -> ExitCode:
     """Write the report of a run, a search or a history file, or the index of a folder with runs; print its path."""
     path = Path(target)
     if search := search_folder_at(path):
         if typed:
             raise UsageError(f"--{next(iter(typed))} is for one run or history, and {path} has a search")
-        show(str(write_search_report(search)))
+        show(str(load("campaigns.folders").write_search_report(search)))
         return ExitCode.VALID
     epoch = EpochFolder.at(path)
     is_bare = is_bare_history(path) or epoch is not None
@@ -258,7 +204,7 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
         show(str(write_epoch_report(epoch, results, history, sections_of(FEATURES))))
         return ExitCode.VALID
     if is_bare:
-        results, history = check_file(path, history_options(HistoryOptions, typed))
+        results, history = load(FILES).check_file(path, history_options(HistoryOptions, typed))
         show(str(write_file_report(path, results, history)))
         return ExitCode.VALID
     if others := [name for name in typed if name != "trace-url"]:
@@ -298,8 +244,8 @@ def replay(target: str, typed: dict[str, Any]) -> ExitCode:
     before = RunFolder.open(Path(target))
     spec = _spec_for_replay(before, typed)
     plan = plan_run(spec)
-    finished = _run_and_print(plan, typed.get("format"))
-    return worst_code([finished.code, _compare_histories(before, finished, spec)])
+    finished = run_and_print(plan, output_of(typed))
+    return worst_code([finished.code, _compare_histories(before, finished, spec, details="details" in typed)])
 
 
 def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
@@ -328,7 +274,8 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
 def known(target: str) -> ExitCode:
     """Print a draft entry for ``--known`` for each anomaly of a run or a search that is not yet accepted."""
     if search := search_folder_at(Path(target)):
-        entries = drafted_entries(open_anomalies(search, Path(target)))
+        folders = load("campaigns.folders")
+        entries = folders.drafted_entries(folders.open_anomalies(search, Path(target)))
     else:
         folder = RunFolder.open(Path(target))
         results = read_results(folder)
@@ -349,7 +296,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
     if not spec.simulated:
         if target.suffix == ".toml":
             raise UsageError(f"{target} is for a real cluster: run it until it fails, and shrink the run's folder")
-        return shrink_real_run(RunFolder.open(target), spec, typed, save_scenario)
+        return load("campaigns.real_shrink.command").shrink_real_run(RunFolder.open(target), spec, typed, save_scenario)
     if idle := [name for name in ONLY_FOR_REAL_RUNS if name in typed]:
         raise UsageError(f"--{idle[0]} is for a run on a real TiKV, and this one is simulated")
     if spec.epoch_size or (target.suffix != ".toml" and RunFolder.open(target).is_long):
@@ -362,21 +309,21 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
     )
     for note in plan_run(spec).notes:
         say(note)
-    found = shrink_run(spec, say=say)
+    found = load("campaigns.shrink").shrink(spec, say=paced_say())
     plan = plan_run(dataclasses.replace(found.spec, out=typed.get("out", found.spec.out)))
-    finished = _run_and_print(plan, typed.get("format"))
-    if save_scenario:
-        write_scenario(save_scenario, found)
-    say(f"repeat it with: quorumquake run --scenario {save_scenario or finished.folder.scenario}")
-    return finished.code
+    finished = run_and_print(plan, output_of(typed))
+    code = try_writing(lambda: write_scenario(save_scenario, found), finished.code) if save_scenario else finished.code
+    file = save_scenario if save_scenario and save_scenario.is_file() else finished.folder.scenario
+    say(f"repeat it with: quorumquake run --scenario {file}")
+    return code
 
 
-def _compare_histories(before: RunFolder, finished: Finished, spec: RunSpec) -> ExitCode:
+def _compare_histories(before: RunFolder, finished: Finished, spec: RunSpec, *, details: bool) -> ExitCode:
     """Print whether a replay has the history of the run ``before``. Return UNKNOWN if a simulated one differs."""
     old = sha256_of(before) if before.is_long else History.load(before.path).sha256()
     new = finished.results.history_sha256
     if old == new:
-        say(f"The history is the same as before: {new}")
+        say(f"The history is the same as before: {new}" if details else "The history is the same as before.")
         return ExitCode.VALID
     if not spec.simulated:
         say("The history differs from before, as expected on a real cluster.")
@@ -394,7 +341,7 @@ def list_(what: str, typed: dict[str, Any]) -> ExitCode:
         "bugs": {name: bug.summary for name, bug in BUGS.items()} | mistakes(),
         "kinds": {name: kind.summary for name, kind in KINDS.items()},
         "anomalies": {name: entry.sentence for name, entry in ANOMALIES.items()},
-        "runs": {str(path.parent): _verdict_of(path) for path in sorted(base.glob(f"*/[0-9]*/{SPEC}"))},
+        "runs": {str(path): _verdict_of(path) for path in _runs_below(base)} if what in ("runs", "all") else {},
     }
     what = "nemeses" if what == "faults" else what
     chosen = tables if what == "all" else {what: tables[what]}
@@ -412,9 +359,17 @@ def list_(what: str, typed: dict[str, Any]) -> ExitCode:
     return ExitCode.VALID
 
 
-def _verdict_of(spec: Path) -> str:
-    """Return the verdict and the anomalies of the run to which this ``spec.json`` belongs, as one line."""
-    results = read_results(RunFolder(spec.parent))
+def _runs_below(base: Path) -> list[Path]:
+    """Return the run folders at any depth, and those in a workload's folder that is a link."""
+    return sorted({run.path for run in find_runs(base)} | {spec.parent for spec in base.glob(f"*/[0-9]*/{SPEC}")})
+
+
+def _verdict_of(run: Path) -> str:
+    """Return the verdict and the anomalies of the run in this folder, as one line."""
+    try:
+        results = read_results(RunFolder(run))
+    except UsageError as error:
+        return f"unreadable: {error}"
     if results.stage != "judged":
         return "not judged"
     names = ", ".join(results.anomaly_names())

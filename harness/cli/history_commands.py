@@ -12,17 +12,17 @@ import time
 import traceback
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
-from msgspec import UNSET
 
 from quorumquake.checkers.kinds import kind_of
 from quorumquake.checkers.models import require_known
 from quorumquake.checkers.run.stats import outcomes
-from quorumquake.harness.check.files import Report, ignore, judge_file, search_deadline
 from quorumquake.harness.check.known_file import read_known
-from quorumquake.harness.check.memory_estimate import REPORT, need_of_conversion, need_of_file, need_of_run, notice
+from quorumquake.harness.check.memory_estimate import REPORT, need_of_run, notice
+from quorumquake.harness.check.verdicts import Report
+from quorumquake.harness.cli.click_options import load
 from quorumquake.harness.config.command_options import CheckOptions, HistoryOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import options_of
@@ -39,9 +39,7 @@ from quorumquake.harness.core.errors import (
 )
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.verdict import Results, exit_code
-from quorumquake.harness.history.convert import convert as convert_history
-from quorumquake.harness.history.convert import convert_run
-from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, long_run_at, open_history
+from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, long_run_at
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run
 from quorumquake.harness.history.source import Source
@@ -49,7 +47,10 @@ from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
 from quorumquake.harness.system.tuning import keep_freed_memory
 from quorumquake.reports.console import say, show
-from quorumquake.reports.terminal import file_text, results_json
+from quorumquake.reports.results_json import results_json
+from quorumquake.reports.terminal import file_text
+
+FILES: Final = "cli.file_commands"  # loaded by name, because it imports the readers of other tools' histories
 
 Options = TypeVar("Options", bound=HistoryOptions)
 
@@ -104,6 +105,8 @@ def _check_limited(target: str, options: CheckOptions) -> tuple[_CheckMessage, E
 
     If the child does not finish, the outcome is made from its last intermediate results.
     """
+    if is_bare_history(Path(target)):
+        load(FILES)  # once for all child processes, and outside their limits
     started = time.monotonic()
     cpu = _cpu_of_children()
     run = long_run_at(Path(target))
@@ -170,7 +173,7 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _CheckMessag
         return _outcome_of_run(target, options, report)
     keep_freed_memory()
     is_json = options.format == "json"  # the text does not show the SHA-256
-    results, history = check_file(path, options, report, _read_known(options), sha256=is_json)
+    results, history = load(FILES).check_file(path, options, report, _read_known(options), sha256=is_json)
     return _outcome_of_file(target, options, results, history)
 
 
@@ -216,7 +219,9 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
         folder.write_json(folder.results, results)
     except EnvironmentFailure as failure:  # the folder may be read-only; the verdict is still printed
         error = str(failure)
-    output = run_output(results, history, options.format, folder, target)
+    has_own_terms = known is not None or options.only_new or options.broken_rules or options.model
+    is_stale = bool(has_own_terms) or (results.valid, results.counts()) != (before.valid, before.counts())
+    output = run_output(results, history, options, folder, target, is_report_stale=is_stale)
     return _CheckMessage(output=output, error=error, code=results.exit_code)
 
 
@@ -224,50 +229,16 @@ def _read_known(options: CheckOptions) -> Sequence[KnownAnomaly]:
     return read_known(Path(options.known)) if options.known else ()
 
 
-def check_file(
-    path: Path,
-    options: HistoryOptions,
-    report: Report = ignore,
-    known: Sequence[KnownAnomaly] = (),
-    *,
-    sha256: bool = True,
-) -> tuple[Results, History]:
-    """Check a history that has no run folder, and warn first if that needs much memory.
-
-    Args:
-        path: the history.
-        options: how to read and judge it. Unless they are ``CheckOptions``, the warning includes a report's memory.
-        report: receives intermediate results.
-        known: the anomalies that the user accepts.
-        sha256: whether the results get the hash of the history.
-    """
-    return judge_file(
-        path,
-        options.kind,
-        options.model,
-        key_order=options.key_order,
-        total=options.total,
-        initial=options.initial[0] if options.initial else UNSET,
-        columns=options.columns,
-        order=options.order,
-        ignore_fields=options.ignore_fields,
-        deadline=search_deadline(options),
-        report=report,
-        known=known,
-        sha256=sha256,
-        opened=lambda source: _warn_about_memory(path, need_of_file(source, options.kind, options.columns), options),
-    )
-
-
 def announce_run(folder: RunFolder, options: CheckOptions | None = None) -> None:
     """Print a warning if the check of a run needs much memory. Without ``options``, estimate its report instead."""
     from quorumquake.harness.check.stored_run import read_spec  # noqa: PLC0415 (as in _outcome_of_run)
 
     if folder.history.is_file():
-        _warn_about_memory(folder.path, need_of_run(Source.open(folder.history), read_spec(folder).workload), options)
+        warn_about_memory(folder.path, need_of_run(Source.open(folder.history), read_spec(folder).workload), options)
 
 
-def _warn_about_memory(path: Path, need: float, options: HistoryOptions | None) -> None:
+def warn_about_memory(path: Path, need: float, options: HistoryOptions | None) -> None:
+    """Print a warning if ``need`` bytes are notable for a check, or for a report unless ``options`` are a check's."""
     if isinstance(options, CheckOptions):
         sentence = notice(f"the check of {path}", need, options.check_memory)
     else:
@@ -286,19 +257,3 @@ def in_run_folder(path: Path) -> bool:
 def is_bare_history(path: Path) -> bool:
     """Whether ``path`` is a history without a run folder: a file, or a folder of Jepsen."""
     return path.exists() and not in_run_folder(path) and not history_file(path).is_dir()
-
-
-def convert(source: str, target: str, typed: dict[str, Any]) -> ExitCode:
-    """Write a history in another format."""
-    if run := long_run_at(Path(source)):
-        convert_run(run, target)
-        return ExitCode.VALID
-    history = open_history(source)
-    if sentence := notice(f"the conversion of {source}", need_of_conversion(history, typed.get("columns"))):
-        say(harmless(sentence))
-    convert_history(history, target, typed.get("columns"))
-    for warning in history.warnings:
-        say(warning)
-    if history.assumed:
-        say(f"{history.name} was read with {', '.join(history.assumed)}")
-    return ExitCode.VALID

@@ -10,12 +10,13 @@ from typing import Any, Final
 import click
 
 from quorumquake.harness.cli import show_version
-from quorumquake.harness.cli.click_options import CONFIG, load, path_option, takes
+from quorumquake.harness.cli.click_options import CONFIG, load, output_file_option, path_option, takes
 from quorumquake.harness.cli.cluster_parser import cluster
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand, RunCommand
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.command_options import (
     CHECK,
+    DETAILED_OUTPUT,
     DRAWN_IN_SIMULATION,
     EXPLORE,
     FIXED_IN_SIMULATION,
@@ -28,6 +29,7 @@ from quorumquake.harness.config.command_options import (
     ONLY_FOR_REAL_RUNS,
     ONLY_IN_ROUNDS,
     TEST_DRIVER,
+    output_of,
 )
 from quorumquake.harness.config.option_table import DOCKER, Group
 from quorumquake.harness.config.option_types import DATABASE, SEEDS, choice, text, whole_number
@@ -64,7 +66,7 @@ _REAL_CLUSTER: Final = {
         help="The cluster: in Docker, or running at pd://. [default: docker]",
     )
 }
-_JUNIT = path_option("--junit", "Write the outcomes as JUnit XML.", Group.OUTPUT)
+_JUNIT = output_file_option("--junit", "Write the outcomes as JUnit XML.", Group.OUTPUT)
 
 
 def _show_version(context: click.Context, parameter: click.Parameter, value: bool) -> None:
@@ -101,7 +103,7 @@ def cli() -> None:
 
 @cli.command(cls=RunCommand)
 @click.argument("workload", required=False)
-@takes(RUN, SERVERS, OUTPUT)
+@takes(RUN, SERVERS, DETAILED_OUTPUT)
 @CONFIG
 @click.option(
     "--dry-run", cls=GroupedOption, heading=Group.OUTPUT, is_flag=True, help="Print the fault schedule and stop."
@@ -120,7 +122,7 @@ def cli() -> None:
 )
 @_JUNIT
 @path_option("--scenario", "Run this scenario file instead of a WORKLOAD.")
-@path_option("--save-scenario", "Save the run as a scenario, which you can edit and run again.", Group.OUTPUT)
+@output_file_option("--save-scenario", "Save the run as a scenario, which you can edit and run again.", Group.OUTPUT)
 def run(**given: Any) -> ExitCode:
     """Test a cluster under faults.
 
@@ -178,7 +180,9 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     {
         "time-limit": replace(RUN["time-limit"], help="Time after which no program is drawn. [default: 10m]"),
         "concurrency": replace(
-            RUN["concurrency"], type=whole_number(1, 64), help="Number of concurrent programs. [default: 6]"
+            RUN["concurrency"],
+            type=whole_number(1, 64),
+            help="Number of concurrent programs. [default: 6; 16 with --requests]",
         ),
         "client-anomalies": replace(RUN["client-anomalies"], help="Verdict if client-go gave a wrong answer."),
         "nemesis": replace(
@@ -199,6 +203,9 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
 
     Draws transactions over the calls of client-go, holds or loses single requests, and shrinks each program that breaks
     a promise. With FILE, the program.json of a finding, it repeats that program ten times.
+
+    With --requests, it plays the clients itself, and chooses their timestamps. With --against, it also sends the same
+    requests to a second build, and lists what has changed.
     """
     return load("campaigns.fuzz.command").fuzz(file, typed, junit)
 
@@ -237,7 +244,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
     OUT,
     KEPT_DATA,
     TRACES,
-    OUTPUT,
+    DETAILED_OUTPUT,
 )
 @_JUNIT
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
@@ -266,7 +273,7 @@ def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None)
 @click.argument("b")
 @takes(KNOWN, OUTPUT)
 @click.option("--upgrade", metavar="RUNS", help="Also report on these runs, which upgraded a cluster from A to B.")
-@path_option("--out", "Write the comparison as an HTML page.")
+@output_file_option("--out", "Write the comparison as an HTML page.")
 def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Path | None) -> ExitCode:
     """Compare the runs of two releases.
 
@@ -334,7 +341,7 @@ def convert(**options: Any) -> ExitCode:
 
     The suffix of FILE chooses the format: .jsonl or .edn, also .gz. "-" is standard output.
     """
-    return load("cli.history_commands").convert(**options)
+    return load("cli.file_commands").convert(**options)
 
 
 @cli.command()
@@ -357,7 +364,7 @@ def report(**options: Any) -> ExitCode:
     HOSTS,
     KUBERNETES,
     _TRACES_OF_RUN,
-    OUTPUT,
+    DETAILED_OUTPUT,
 )
 def replay(**options: Any) -> ExitCode:
     """Repeat a run and compare the histories."""
@@ -380,10 +387,10 @@ def known(**options: Any) -> ExitCode:
 @takes(
     {"out": RUN["out"].with_default("that of the run, or runs/ for a scenario")},
     _TRACES_OF_RUN,
-    OUTPUT,
+    DETAILED_OUTPUT,
     ONLY_FOR_REAL_RUNS,
 )
-@path_option("--save-scenario", "Save the shortest run as a scenario.")
+@output_file_option("--save-scenario", "Save the shortest run as a scenario.")
 def shrink(**given: Any) -> ExitCode:
     """Find the shortest run that still has the anomaly.
 
@@ -410,7 +417,7 @@ def bug_report(**given: Any) -> ExitCode:
 @click.argument("bugs", nargs=-1)
 @takes(OUTPUT)
 @path_option("--scenarios", "Write the shortest run with each bug to DIR.", metavar="DIR")
-@path_option("--table", "Update the table of found bugs in this Markdown file.")
+@output_file_option("--table", "Update the table of found bugs in this Markdown file.")
 def selftest(bugs: tuple[str, ...], typed: dict[str, Any], scenarios: Path | None, table: Path | None) -> ExitCode:
     """Verify that the checkers find the planted bugs.
 
@@ -421,15 +428,15 @@ def selftest(bugs: tuple[str, ...], typed: dict[str, Any], scenarios: Path | Non
 
 @cli.command()
 @click.option("--runs", metavar="N", type=click.IntRange(1), default=100, show_default=True, help="Number of runs.")
-@path_option("--tally", "Count the runs of each commit in this JSON file.")
-@takes(OUTPUT)
+@output_file_option("--tally", "Count the runs of each commit in this JSON file.")
+@takes(DETAILED_OUTPUT)
 def soak(runs: int, tally: Path | None, typed: dict[str, Any]) -> ExitCode:
     """Search for false alarms on the simulated cluster.
 
     Runs all workloads but http and placement with all faults and modes, each time with other options. The cluster has
     no bug, so no run may have an anomaly.
     """
-    return load("campaigns.soak").soak(runs, tally, typed.get("format"))
+    return load("campaigns.soak").soak(runs, tally, output_of(typed))
 
 
 @cli.command("list")

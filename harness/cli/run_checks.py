@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import math
-import time
 from collections.abc import Sequence
-from typing import Final
 
-from quorumquake.harness.check.files import Report, ignore, search_deadline
 from quorumquake.harness.check.parts import Checked
 from quorumquake.harness.check.stored_run import read_spec
+from quorumquake.harness.check.verdicts import Report, ignore, search_deadline
 from quorumquake.harness.check.whole_run import check_run
-from quorumquake.harness.config.command_options import HistoryOptions
+from quorumquake.harness.config.command_options import DetailedOutput, HistoryOptions
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.known import KnownAnomaly
@@ -24,11 +22,12 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.stored import check_of
 from quorumquake.reports.console import say
 from quorumquake.reports.leaders import read_leaders
+from quorumquake.reports.pace import Pace
+from quorumquake.reports.results_json import results_json
+from quorumquake.reports.run_screen import run_screen
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.story.build import build_story
-from quorumquake.reports.terminal import results_json, run_text
-
-_PROGRESS_S: Final = 10.0
+from quorumquake.reports.terminal import run_text
 
 
 def check_again(
@@ -52,14 +51,12 @@ def check_again(
         only_new: whether the user accepts the shipped findings, even if the run did not.
         broken_rules: replaces the run's ``--broken-rules``.
     """
-    next_line = time.monotonic() + _PROGRESS_S
+    pace = Pace()
 
     def on_epoch(epoch: EpochFolder, checked: Checked) -> None:
-        nonlocal next_line
         with contextlib.suppress(EnvironmentFailure):  # the folder may be read-only
             checked.save(epoch)
-        if time.monotonic() >= next_line:
-            next_line = time.monotonic() + _PROGRESS_S
+        if pace.is_due():
             say(f"{epoch.number + 1:,} of {count(len(epochs_of(folder)), 'epoch')} judged")
 
     models = options.model if options else ()
@@ -82,27 +79,34 @@ def check_one_epoch(
 def run_output(
     results: Results,
     history: History,
-    output_format: str | None,
+    output: DetailedOutput,
     folder: RunFolder,
     target: str = "",
     *,
     spec: RunSpec | None = None,
+    untested: Sequence[str] = (),
+    is_report_stale: bool = False,
 ) -> str:
     """The outcome of a run as text or JSON. ``target`` is the path that the user gave, if any.
 
     Without the ``spec`` that the user has just run, the replay command has a placeholder for a driver.
+    ``untested`` and ``is_report_stale`` are as for ``run_screen``.
     """
     report = folder.report if folder.report.exists() else None
-    if output_format == "json":
+    if output.format == "json":
         return results_json(results, target, run=folder.path, report=report)
     spec = spec or read_spec(folder)
-    seen, leaders = overview(history, spec.concurrency), read_leaders(folder.leaders)
-    return run_text(
-        results,
-        seen,
-        leaders=leaders,
-        report=report,
-        run=folder.path,
-        replay_options=spec.replay_options(),
-        story=build_story(folder, results, history),
-    )
+    seen, story = overview(history, spec.concurrency), build_story(folder, results, history)
+    options = spec.replay_options()
+    if not output.details:
+        return run_screen(
+            results,
+            seen,
+            folder,
+            replay_options=options,
+            story=story,
+            untested=untested,
+            is_report_stale=is_report_stale,
+        )
+    leaders = read_leaders(folder.leaders)
+    return run_text(results, seen, leaders=leaders, report=report, run=folder.path, replay_options=options, story=story)

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from quorumquake.harness.config.image_names import BUILD
 from quorumquake.harness.config.option_table import (
     check_option,
     docker_option,
     load_option,
     option,
     options_of,
+    output_option,
 )
 from quorumquake.harness.config.option_types import (
     COLUMNS,
@@ -26,6 +29,13 @@ from quorumquake.harness.config.option_types import (
     whole_number,
 )
 from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, Output
+
+
+@dataclass(frozen=True, kw_only=True)
+class DetailedOutput(Output):
+    """How a command prints its result, if that is longer than a screen."""
+
+    details: bool = output_option(False, FLAG, "Print the whole result, not only its first screen.")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,7 +70,7 @@ class HistoryOptions:
 
 
 @dataclass(frozen=True, kw_only=True)
-class CheckOptions(HistoryOptions, Output):
+class CheckOptions(HistoryOptions, DetailedOutput):
     """How ``quorumquake check`` judges histories."""
 
     check_memory: int | None = option(
@@ -92,7 +102,7 @@ class IsolationOptions(Output):
 
 
 @dataclass(frozen=True, kw_only=True)
-class ExploreOptions(Output):
+class ExploreOptions(DetailedOutput):
     """How long ``quorumquake explore`` searches, and where its runs take place."""
 
     runs: int | None = option(None, whole_number(1), "Number of runs. [default: 1000 if simulated, or no limit]")
@@ -121,7 +131,7 @@ class ShrinkOptions:
 
 
 @dataclass(frozen=True, kw_only=True)
-class FuzzOptions(Output):
+class FuzzOptions(DetailedOutput):
     """What ``quorumquake fuzz`` has besides the options of a run."""
 
     without: tuple[str, ...] = load_option(
@@ -131,6 +141,16 @@ class FuzzOptions(Output):
         "none", NAMES, "Kinds of steps that a nightly TiKV has, although its version does not say so.", name="with"
     )
     extremes: bool = load_option(False, FLAG, "Give half of the programs extreme arguments, such as long or many keys.")
+    requests: bool = load_option(False, FLAG, "Send single requests with chosen timestamps, without client-go.")
+    against: str = load_option(
+        "",
+        BUILD,
+        "Send the same single requests to this build too, and list what has changed. A TAG gets the PD of that tag; "
+        "IMAGE:TAG gets the PD of --version.",
+    )
+    changes: str = check_option(
+        "report", choice("report", "fail"), "Whether a change since --against is only reported, or fails the search."
+    )
     resume: str = option("", text("DIR"), "Continue the search that has this folder.")
 
 
@@ -142,6 +162,7 @@ class DriverTestOptions(Output):
     raw: bool = check_option(False, FLAG, "Test only the calls of RawKV, and make no transactional call.")
 
 
+DETAILED_OUTPUT: Final = options_of(DetailedOutput)
 GUARANTEES: Final = options_of(GuaranteeOptions)
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
@@ -172,10 +193,15 @@ FUZZ: Final = options_of(FuzzOptions)
 FIXED_IN_FUZZ: Final = {
     **{name: RUN[name] for name in ("cluster", "keyspace", "concurrency", "client-anomalies", "known", "only-new")},
     **{name: RUN[name] for name in ("nemesis", "broken-rules", "change-feed")},
-    **{name: FUZZ[name] for name in ("with", "without", "extremes")},
+    **{name: FUZZ[name] for name in ("with", "without", "extremes", "requests", "against", "changes")},
     **SERVERS,
 }
 TEST_DRIVER: Final = options_of(DriverTestOptions)
 CHECK: Final = options_of(CheckOptions)
 HISTORY: Final = options_of(HistoryOptions)
 OF_TABLES: Final = {"columns": HISTORY["columns"]}
+
+
+def output_of(given: Mapping[str, Any]) -> DetailedOutput:
+    """Return how to print a result, from the options that the user gave."""
+    return DetailedOutput(format=given.get("format", "text"), details=given.get("details", False))

@@ -45,6 +45,17 @@ def _tag(option: str, may_be_empty: bool, value: Any) -> str:
     raise UsageError(f"--{option} takes only a tag: write --{role}-image {name} --{option} {tag}")
 
 
+def _build(value: Any) -> str:
+    text = os.fspath(value)
+    name, tag = split_image(text)
+    if "@" in text or not (TAG.fullmatch(text) or not text or (name and TAG.fullmatch(tag))):
+        raise ValueError
+    return text
+
+
+BUILD: Final = OptionType("TAG|IMAGE:TAG", "a tag such as v8.1.2, or an image of TiKV with its tag", _build)
+
+
 def image_name(option: str) -> OptionType:
     """Return the type of the option with this name, which takes the name of an image without a tag."""
     return OptionType("IMAGE", "the name of an image, such as pingcap/tikv", partial(_image, option))

@@ -6,7 +6,7 @@ import dataclasses
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -397,7 +397,7 @@ class RunOptions:
     @property
     def uses_library(self) -> bool:
         """Whether the clients of the run use a client library of TiKV."""
-        return not self.simulated and not self.target and not self.uses_sql
+        return not self.simulated and self.system_name == "tikv"
 
     @property
     def used_library(self) -> Library:
@@ -410,6 +410,13 @@ class RunOptions:
         return self.workload == "raw"
 
     @property
+    def system_name(self) -> Literal["tikv", "service", "sql"]:
+        """The system that the run tests; see ``harness.tested_system``."""
+        if self.target:
+            return "service"
+        return "sql" if self.uses_sql else "tikv"
+
+    @property
     def uses_sql(self) -> bool:
         """Whether the cluster is an SQL database."""
         return self.cluster_choice.sql
@@ -417,7 +424,7 @@ class RunOptions:
 
 @dataclass(frozen=True, kw_only=True)
 class RunSpec(RunOptions):
-    """Everything that defines a run, enough to repeat it. ``spec.json`` in the run folder contains it.
+    """Everything that defines a run, enough to repeat the run. The run folder has the spec in ``spec.json``.
 
     A spec has a field for each option of ``quorumquake run``, and the ``faults`` and ``operations`` of a scenario. The
     harness derives the following fields from the options and the cluster.

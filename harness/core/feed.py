@@ -23,7 +23,10 @@ RowKind = Literal["prewrite", "commit", "rollback", "committed", "initialized"]
 
 
 def key_text(prefix: bytes, key: bytes) -> str:
-    """Return a key without the run's prefix, as a text that sorts like the bytes. A bound beyond it is cut to it."""
+    """Return a key without the run's prefix, as a text that sorts like the bytes.
+
+    A key below the prefix becomes empty, and a key above the prefix becomes ``END``.
+    """
     if key.startswith(prefix):
         return key[len(prefix) :].decode("latin-1")
     return "" if key < prefix else END
@@ -45,7 +48,7 @@ class _Entry(msgspec.Struct, array_like=True, gc=False, tag=str.lower):
 
 
 class Attempt(_Entry):
-    """A transaction is about to commit. Without an ``Outcome``, nobody knows whether it did."""
+    """A transaction is about to commit. Without a later ``Outcome``, the result of the commit is unknown."""
 
     start_ts: int
     writes: dict[str, str]

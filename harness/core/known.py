@@ -52,7 +52,7 @@ class Recognition(msgspec.Struct, frozen=True, omit_defaults=True):
     Attributes:
         id: the name of the shipped finding. It never changes.
         title: the bug in a few words.
-        link: the bug report, or else the section of docs/findings.md.
+        link: the bug report, or else the bug's row in docs/findings.md.
         versions: the versions on which we saw the bug, as a phrase; empty if we have only read of it.
         relation: ``matches`` if the record proves the same cause; only such an anomaly is ever accepted. ``resembles``
             if only the symptom is the same. ``regression`` if it matches, but the tested version may have the fix.
@@ -95,7 +95,8 @@ class Recognition(msgspec.Struct, frozen=True, omit_defaults=True):
             return f"{subject} is the known bug {bug}.{fix}"
         if self.relation == "regression":
             return f"{subject} counts as new and may be a regression: it matches {bug}, but that bug has a fix.{fix}"
-        return f"{subject} counts as new: it resembles {bug}, but the record does not prove the same cause.{fix}"
+        doubt = "The same cause is not proved, so this one counts as new."
+        return f"{subject} resembles the known bug {bug}.{fix} {doubt}"
 
 
 def link_label(link: str) -> str:

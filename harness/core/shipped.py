@@ -15,6 +15,8 @@ from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.text import listed
 
 Component = Literal["TiKV", "PD", "client-go", "client-rust", "PostgreSQL"]
+# The gravest harm comes first. docs/findings.md explains each.
+Harm = Literal["lost write", "wrong read", "false failure", "outage", "crash", "failed call", "wrong timestamp"]
 Trials = Literal["runs", "programs"]  # the two sorts of rounds in a search
 
 PAGE: Final = "docs/findings.md"
@@ -48,9 +50,9 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         id: its name in stored results. It never changes.
         title: the bug in a few words.
         component: the program that has the bug.
-        section: the anchor of its section in docs/findings.md.
+        section: the anchor of its row in docs/findings.md. Stored results link to the anchor, so it never changes.
         seen: the versions of the component on which we saw it; none if we have only read of it.
-        command: what shows it, as Markdown.
+        harm: the worst harm that we saw; None if we have only read of the bug.
         drawn_in: the rounds in which ``explore`` can meet it. Each sort needs a proof, or must leave its trigger out.
         not_drawn: why no round of ``explore`` reports it.
         servers: for a client library, the versions of TiKV with which we saw it.
@@ -69,7 +71,7 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     component: Component
     section: str
     seen: tuple[str, ...]
-    command: str
+    harm: Harm | None = None
     drawn_in: tuple[Trials, ...] = ()
     not_drawn: str = ""
     servers: tuple[str, ...] = ()
@@ -88,7 +90,7 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def link(self) -> str:
-        """The upstream report, or else the section of docs/findings.md."""
+        """The upstream report, or else the bug's row in docs/findings.md."""
         return self.report or f"{PAGE}#{self.section}"
 
     def affects(self, version: str) -> bool:

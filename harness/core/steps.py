@@ -8,6 +8,7 @@ from typing import Final, Literal
 import msgspec
 
 from quorumquake.harness.core.feed import RowKind
+from quorumquake.harness.core.requests import Sent
 
 KEYS: Final = "abcd"  # a and b lie in one region, c and d in the next
 ABSENT: Final = ""
@@ -66,19 +67,21 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
         call: what it does. A write writes the number of its step, from 1.
         keys: the names of its keys, in order. A fault with a key waits for a request that has it.
         mode: one of ``SOURCES`` for a read, ``COMMITS`` for a commit, ``REQUESTS`` for a fault; ``values`` for a lock;
-            ``undone`` for a write or a fair lock.
+            ``undone`` for a write or a fair lock. In a program of single requests: flags, with spaces between them.
+        of: in a program of single requests, the client that the step is about, or a count.
     """
 
     txn: int = msgspec.field(name="who")  # the names in JSON are released
     call: str
     keys: str = ""
     mode: str = msgspec.field(default="", name="how")
+    of: int = 0
 
     @property
     def kinds(self) -> set[str]:
         """The name of the step's call and, except for a fault, its mode, such as ``{"commit", "async"}``."""
         if self.mode and self.call not in FAULTS:
-            return {self.call, self.mode}
+            return {self.call, *self.mode.split()}
         return {self.call}
 
     def is_well_formed(self) -> bool:
@@ -105,10 +108,15 @@ KINDS: Final = frozenset({*MODES_OF_CALL, *SOURCES, *COMMITS, "values", UNDONE} 
 
 
 class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Steps in the order in which they start, and the numbers of the pessimistic transactions."""
+    """Steps in the order in which they start, and the numbers of the pessimistic transactions.
+
+    Attributes:
+        requests: is set if the steps are single requests, whose words are in ``request_steps.py``.
+    """
 
     steps: tuple[Step, ...]
     pessimistic: tuple[int, ...] = ()
+    requests: Literal[True] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def kinds(self) -> frozenset[str]:
@@ -118,6 +126,8 @@ class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def without(self, kinds: Iterable[str]) -> Program:
         """Return a copy without the steps whose call or mode is in ``kinds``, or that client-go would not allow."""
         unwanted = set(kinds)
+        if self.requests:  # its clients skip what they may not do
+            return Program(tuple(step for step in self.steps if not step.kinds & unwanted), requests=True)
         steps = [step for step in self.steps if step.is_well_formed() and not step.kinds & unwanted]
         pipelined = {step.txn for step in steps if step.mode == "pipelined"}
         kept: list[Step] = []
@@ -227,6 +237,7 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
             them; they show the cause of its answer.
         held: the locks that had to exist when this commit had succeeded.
         streams: what a subscription has received. It is ``ok`` if the last one has reached the closing read.
+        sent: the single requests of the step. A step that its client may not take has none, and the status ``fail``.
     """
 
     status: Literal["ok", "fail", "info"]
@@ -244,6 +255,7 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
     exchanges: tuple[Exchange, ...] = ()
     held: tuple[HeldLock, ...] = ()
     streams: tuple[FeedStream, ...] = ()
+    sent: tuple[Sent, ...] = ()
 
 
 class Trace(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -251,13 +263,17 @@ class Trace(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         is_calm: whether it is proved that there was no fault, and that no leader or region restarted or changed.
+        against: the outcomes of the same program on the build of ``--against``.
+        lacking: the fields of answers that one of the two builds may lack.
     """
 
     program: Program
     outcomes: tuple[StepOutcome, ...]
     is_calm: bool = False
+    against: tuple[StepOutcome, ...] = ()
+    lacking: tuple[str, ...] = ()
 
     def rows(self) -> list[tuple[int, Step, StepOutcome]]:
         """Return ``(number, step, outcome)`` for each step, counted from 1, and for the final read of all keys."""
-        steps = (*self.program.steps, CLOSING)
+        steps = (*self.program.steps, Step(0, "end") if self.program.requests else CLOSING)
         return [(number, *pair) for number, pair in enumerate(zip(steps, self.outcomes, strict=True), start=1)]

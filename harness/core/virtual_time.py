@@ -37,7 +37,7 @@ class Timer:
 
 
 class _Handle(asyncio.Handle):
-    """A callback that is ready. It is made faster than asyncio's, which asks the loop for its debug mode."""
+    """A callback that is ready. Cheaper to create than asyncio's handle, which asks the loop for its debug mode."""
 
     def __init__(
         self, callback: Callable[..., object], args: tuple[Any, ...], loop: VirtualLoop, context: Context | None

@@ -14,11 +14,13 @@ from quorumquake.harness.core.rules import BROKEN_RULE, RULE_CHECKER, BrokenRule
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.faults import with_faults
 from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.nemesis.registry import RAFT, beyond_assumptions
+from quorumquake.nemesis.registry import beyond_assumptions
 from quorumquake.reports.rules import rule_sections
 
 # The client chooses the commit timestamp and decides which keys commit, and TiKV trusts it.
@@ -34,7 +36,7 @@ class BrokenRules(Feature):
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
-        records = spec.cluster_choice.new_servers and (spec.record_messages or RAFT in spec.nemesis)
+        records = spec.cluster_choice.new_servers and (spec.record_messages or needs_setup(spec.nemesis, Setup.RELAY))
         if spec.broken_rules == "fail" and not records:
             raise UsageError("--broken-rules fail needs --cluster docker, with --record-messages or the nemesis raft")
 

@@ -6,7 +6,6 @@ from quorumquake.harness.feature import Feature
 from quorumquake.harness.features.broken_rules import BrokenRules
 from quorumquake.harness.features.change_feed.feature import FeedWatch
 from quorumquake.harness.features.client_library import ClientLibrary
-from quorumquake.harness.features.database import Database
 from quorumquake.harness.features.deep.cold_keys import ColdKeys
 from quorumquake.harness.features.deep.feature import Deep
 from quorumquake.harness.features.deep.padding import LongValues, LostValues
@@ -23,6 +22,7 @@ from quorumquake.harness.features.known import Known
 from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.features.library_blame import LibraryBlame
 from quorumquake.harness.features.message_recording import MessageRecording
+from quorumquake.harness.features.other_system import OtherSystem
 from quorumquake.harness.features.pruning import Pruning
 from quorumquake.harness.features.reach import ReachWatch
 from quorumquake.harness.features.request_tracing import RequestTracing
@@ -48,7 +48,7 @@ FEATURES: list[type[Feature]] = [
     GiveUp,  # it must see the end of all that belongs to the main phase
     Pruning,
     KeptDataSection,
-    Database,
+    OtherSystem,
     ClientLibrary,
     DriverLimits,
     StoreLimits,

@@ -54,7 +54,7 @@ class ExitWatch(Feature):
         return self._watch.follow()
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        """Return ``results`` plus a verdict on the servers that exited by themselves, if the run watched for that.
+        """Return ``results`` plus a verdict on the servers that exited by themselves, if the run watched for exits.
 
         This is separate from the other checkers, because a fault that drops writes does not excuse a crash.
         """

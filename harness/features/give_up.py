@@ -18,7 +18,8 @@ from quorumquake.harness.core.interfaces import Context, Generator
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Feature, Phase, StopMode
-from quorumquake.harness.history.fault_table import OUTAGE
+from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.history.fault_table import needs_setup
 
 PATIENCE_S: Final = 45.0  # after the main phase; elections and the locks of dead clients take up to 40 s
 _LOOK_S: Final = 5.0  # between two checks, at least
@@ -50,7 +51,11 @@ class GiveUp(Feature):
 
     def observe(self, op: Op) -> None:
         """Let ``settle`` finish in a run that looks for stalls, or one stall would hide the next. It has a limit."""
-        if op.f == SETTLE and op.process == NEMESIS and (self.spec.probes or OUTAGE in self.spec.nemesis):
+        if (
+            op.f == SETTLE
+            and op.process == NEMESIS
+            and (self.spec.probes or needs_setup(self.spec.nemesis, Setup.PROBES))
+        ):
             self._next_look = math.inf
 
     def tick(self, recorded_until: int) -> None:

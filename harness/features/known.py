@@ -21,7 +21,7 @@ from quorumquake.harness.core.interfaces import Section, Workload
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.feature import CheckCase, Feature, Settings
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.reports.known import entries_of
+from quorumquake.harness.outcomes.known import entries_of
 
 _SECTION: Final = """\
 {% for entry in known %}

@@ -92,7 +92,7 @@ class LibraryBlame(Feature):
 
 
 def _noted_elsewhere(case: CheckCase) -> list[Mistake]:
-    """Return the mistakes in the other histories of a long run: for an epoch, in those that overlap with it."""
+    """Return the library's mistakes in the other histories of a long run. An epoch gets only the overlapping ones."""
     folder = case.folder
     if folder is None or not folder.is_long:
         return []

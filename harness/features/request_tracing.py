@@ -84,7 +84,7 @@ class RequestTracing(Feature):
 
 
 def _is_abandoned(buffer: Path) -> bool:
-    """Return whether a buffer's program has ended. The program locks the file before it gives it a size."""
+    """Return whether a buffer's program has ended. A program locks its buffer before it sets the file's size."""
     with buffer.open("rb") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -12,7 +12,9 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import HasModes
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.feature import Feature
-from quorumquake.nemesis.registry import FAILPOINTS, NEMESES, takes_stores_away
+from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.history.fault_table import needs_setup
+from quorumquake.nemesis.registry import NEMESES, takes_stores_away
 from quorumquake.nemesis.setting_faults import VALUES, SettingChange
 
 
@@ -46,7 +48,7 @@ class StoreLimits(Feature):
 
         versions = releases.versions_by_store(described).values()
         points = [name for name in releases.FAILPOINTS_SINCE if any(releases.lacks(each, name) for each in versions)]
-        if points and FAILPOINTS in self.spec.nemesis:
+        if points and needs_setup(self.spec.nemesis, Setup.FAILPOINTS):
             yield f"these failpoints never fire, because this release lacks them: {', '.join(points)}"
         keys = [key for key in VALUES if any(releases.cannot_change(each, key) for each in versions)]
         if keys and SettingChange.kind in (kind for name in self.spec.nemesis for kind in NEMESES[name].kinds):

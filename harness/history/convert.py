@@ -19,10 +19,10 @@ from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.epoch_folder import all_entries
 from quorumquake.harness.history.format import validated
 from quorumquake.harness.history.importers.detection import format_of, with_meaning
+from quorumquake.harness.history.importers.loading import each_op
 from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.importers.translation import Translation
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
-from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
 

@@ -6,72 +6,27 @@ need. It lives here because checkers and reports cannot import ``nemesis/``.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Final, Literal, NamedTuple
+from collections.abc import Callable, Iterable
+from typing import Final
 
 from quorumquake.harness.core.op import UPGRADE
+from quorumquake.harness.history.fault_rows import KindRow, NemesisRow, Setup
+from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS
 
 RAFT: Final = "raft"
 OUTAGE: Final = "outage"
-FAILPOINT_PANIC: Final = "failpoint-panic"
-
-
-class KindRow(NamedTuple):
-    """The facts about one kind of fault.
-
-    Attributes:
-        name: the kind, as histories have it.
-        module: the module in ``nemesis/`` that has the class of this kind.
-        sentence: says what a verified fault did. ``{nodes}`` are its targets, with which ``{was}`` and ``{its}`` agree.
-            ``{start}`` is its start, ``{span}`` its start and end, and ``{when}`` the one that fits the fault. The
-            target of a request about a region is the store that led the region before.
-        variants: other sentences, for values of the plan's ``shape``, ``how`` or ``what``.
-        is_grave: whether an incident names it before other faults.
-        hits_whole_store: whether it affects all regions of its target, although it waits for an event of one region.
-        disk: what it does to its target's disk, which the cluster must then provide. It decides which exits of a server
-            the fault excuses.
-        beyond_assumptions: whether it exceeds what TiKV promises to survive.
-    """
-
-    name: str
-    module: str
-    sentence: str
-    variants: Mapping[str, str] = {}
-    is_grave: bool = False
-    hits_whole_store: bool = False
-    disk: Literal["", "loses-power", "hangs", "fills", "damages"] = ""
-    beyond_assumptions: bool = False
-
-
-class NemesisRow(NamedTuple):
-    """The facts about one name that ``--nemesis`` takes.
-
-    Attributes:
-        name: that name.
-        summary: its line in ``quorumquake list faults``.
-        kinds: its kinds of faults.
-        is_core: whether a run of ``all`` has tested too little without a verified fault of it.
-        in_deep: whether ``deep`` adds it to ``all``.
-        outage_s: how long it keeps real servers from serving, if that is far longer than a kill does.
-        is_explored: whether ``explore`` draws it on real servers without ``--nemesis``.
-        weight: how often ``explore`` draws it. Those that change leaders, lose state or disturb transactions have more.
-    """
-
-    name: str
-    summary: str
-    kinds: list[KindRow]
-    is_core: bool = False
-    in_deep: bool = False
-    outage_s: int = 0
-    is_explored: bool = True
-    weight: int = 1
 
 
 _CUT_OFF: Final = "{nodes} {was} cut off {when}"
 _FROM_OTHERS: Final = "{nodes} {was} cut off from the other servers {when}"
 _STEPPED: Final = _CUT_OFF + ", and {its} monotonic clock stepped back"
 _BROKE: Final = "The connections of the clients broke {when}"
-_HELD: Final = " {span}, while Raft messages were held"
+WHILE_HELD: Final = ", while Raft messages were held"
+_HELD: Final = " {span}" + WHILE_HELD
+_HIDES: Final = "whose relay hides that a store is unreachable"
+
+_HANGS: Final = (DISK_HANGS,)
+_FULL: Final = (DISK_FULL, DISK_HANGS)  # TiKV takes failed writes for a hanging disk, too
 
 # Add a row at the end: the order decides the schedules of all seeds.
 TABLE: Final = (
@@ -80,26 +35,26 @@ TABLE: Final = (
             "alone": _CUT_OFF, "from-stores": _CUT_OFF, "halves": _FROM_OTHERS, "minority": _FROM_OTHERS,
             "one-way": "{nodes} {was} cut off in one direction {when}",
         }, is_grave=True),
-    ], is_core=True, weight=4),
+    ], is_core=True, weight=4, fits_programs=True, precedes_outage=True, in_guarantees=True),
     NemesisRow("kill", "processes are killed, and start again from their disks", [
         KindRow("kill", "process_faults", "{nodes} {was} killed {start}", is_grave=True),
-    ], is_core=True, weight=5),
+    ], is_core=True, weight=5, fits_programs=True, precedes_outage=True, in_guarantees=True),
     NemesisRow("stop", "processes are stopped by SIGTERM, and start again", [
         KindRow("stop", "process_faults", "{nodes} {was} stopped {when}", is_grave=True),
     ], outage_s=40),  # a store needs 22 s to stop, and 40 s if PD has stopped before it
     NemesisRow("pause", "processes are frozen for a while", [
         KindRow("pause", "process_faults", "{nodes} {was} paused {when}", is_grave=True),
-    ], is_core=True, weight=2),
+    ], is_core=True, weight=2, fits_programs=True, in_guarantees=True),
     NemesisRow("clock", "wall clocks jump; clocks run fast or slow by up to 2 %", [
         KindRow("clock-skew", "clock_faults", "{nodes} had a wrong wall clock {when}"),
         KindRow("clock-drift", "clock_faults", "{nodes} had a clock that ran fast or slow {when}"),
-    ]),
+    ], in_guarantees=True, setup=(Setup.DRIFT,)),
     NemesisRow("network", "messages are lost, delayed, repeated, reordered or throttled", [
         KindRow("network", "network_faults", "{nodes} had a degraded network {when}"),
     ]),
     NemesisRow("pd", "PD changes its leader", [
         KindRow("pd-transfer", "admin_faults", "{nodes} gave up the leadership of PD {when}"),
-    ]),
+    ], precedes_outage=True),
     NemesisRow("schedule", "region leaders and replicas move, regions split and merge", [
         KindRow("leader-transfer", "admin_faults", "{nodes} gave up the leadership of a region {when}"),
         KindRow("split", "admin_faults", "A region that {nodes} led was split {when}"),
@@ -109,34 +64,35 @@ TABLE: Final = (
         KindRow("shuffle", "admin_faults", "PD shuffled the replicas of regions {when}", {
             "leader": "PD shuffled the leaders of regions {when}", "hot-region": "PD shuffled busy regions {when}",
         }),
-    ], weight=3),
+    ], weight=3, precedes_outage=True),
     NemesisRow("membership", "all nodes restart one after another; a store joins and leaves again", [
         KindRow("rolling-restart", "membership_faults", "A rolling restart went through {nodes} {span}"),
         KindRow("store-replacement", "membership_faults", "{nodes} {was} in the cluster as an additional store {when}"),
-    ], outage_s=70),
+    ], outage_s=70, setup=(Setup.JOINING_STORE,)),
     NemesisRow("client-kill", "client processes are killed in the middle of a commit", [
         KindRow("client-kill", "process_faults", "A client process was killed during a commit {when}"),
-    ]),
+    ], fits_raw=False),
     NemesisRow("connection-cut", "connections of clients break or stall during a commit", [
         KindRow("lost-commit", "client_faults", _BROKE + ", before a commit reached the server"),
         KindRow("lost-reply", "client_faults", _BROKE + ", before the reply to a commit arrived"),
         KindRow("late-commit", "client_faults", _BROKE + ", and a commit reached the server after that"),
         KindRow("stall", "client_faults", "The connections of the clients stalled during a commit {span}"),
-    ]),
+    ], fits_raw=False, setup=(Setup.PROXY,)),
     NemesisRow("commit-deadline", "some commits get a deadline of about their own duration", [
         KindRow("commit-deadline", "client_faults", "Commits ran into short deadlines {span}"),
-    ]),
+    ], fits_raw=False),
     NemesisRow("requests", "single requests are delayed, lost or late; transactions are abandoned", [
         KindRow("requests", "request_faults", "Single requests were delayed, lost or late {span}"),
-    ], in_deep=True, weight=4),
+    ], in_deep=True, weight=4, fits_raw=False),
     NemesisRow("aimed", "links are slow and requests wait just while a region changes", [
         KindRow("deaf-leader", "aimed_faults", "A region changed {span}, while its leader heard the other stores late"),
         KindRow("late-heir", "aimed_faults", "A region changed {span}, while its next leader heard PD late"),
         KindRow("open-locks", "aimed_faults", "A region changed {span}, while its locks stayed open"),
-    ], in_deep=True, weight=3),
+    ], in_deep=True, weight=3, fits_raw=False),
     NemesisRow("client-partition", "the clients lose one store, or PD", [
-        KindRow("client-partition", "client_faults", "{nodes} {was} cut off from the clients {when}"),
-    ]),
+        KindRow("client-partition", "client_faults", "{nodes} {was} cut off from the clients {when}",
+                spares_servers=True),
+    ], setup=(Setup.PROXY,)),
     NemesisRow("power-loss", "processes are killed, and lose what they have not synced", [
         KindRow("power-loss", "disk_faults", "{nodes} lost power {start}", disk="loses-power"),
     ], is_explored=False),  # it keeps finding one bug of PD (docs/findings.md)
@@ -144,13 +100,13 @@ TABLE: Final = (
         KindRow("store-power-loss", "disk_faults", "{nodes} lost power {start}", disk="loses-power"),
     ], in_deep=True, weight=3),
     NemesisRow("disk-stall", "writes to a disk wait", [
-        KindRow("disk-stall", "disk_faults", "{nodes} had a stalled disk {when}", disk="hangs"),
+        KindRow("disk-stall", "disk_faults", "{nodes} had a stalled disk {when}", disk="hangs", excuses=_HANGS),
     ]),
     NemesisRow("disk-slow", "a disk takes only a few writes a second", [
-        KindRow("disk-slow", "disk_faults", "{nodes} had a slow disk {when}", disk="hangs"),
+        KindRow("disk-slow", "disk_faults", "{nodes} had a slow disk {when}", disk="hangs", excuses=_HANGS),
     ]),
     NemesisRow("disk-full", "a disk fills into the reserve, then to the end", [
-        KindRow("disk-full", "disk_faults", "{nodes} ran short of disk space {when}", disk="fills"),
+        KindRow("disk-full", "disk_faults", "{nodes} ran short of disk space {when}", disk="fills", excuses=_FULL),
     ]),
     NemesisRow("delay", "messages are late, also on a kernel without netem", [
         KindRow("delay", "network_faults", "{nodes} had a slow network {when}"),
@@ -168,8 +124,8 @@ TABLE: Final = (
     ]),
     NemesisRow("failpoints", "stores sleep or panic at failpoints of their build", [
         KindRow("failpoint-delay", "failpoint_faults", "{nodes} slept at failpoints {when}"),
-        KindRow(FAILPOINT_PANIC, "failpoint_faults", "{nodes} panicked at a failpoint {span}"),
-    ], is_explored=False, weight=4),  # a search adds them if its build has them
+        KindRow("failpoint-panic", "failpoint_faults", "{nodes} panicked at a failpoint {span}", excuses_points=True),
+    ], is_explored=False, weight=4, setup=(Setup.FAILPOINTS,)),  # a search adds them if its build has them
     NemesisRow(RAFT, "single Raft messages are lost or late, and trigger faults", [
         KindRow("raft-messages", "raft_faults", "Single Raft messages were lost or late {span}"),
         KindRow("raft-hold", "raft_strikes",
@@ -184,28 +140,33 @@ TABLE: Final = (
                 hits_whole_store=True, disk="loses-power"),
         KindRow("raft-pause", "raft_strikes", "{nodes} {was} paused" + _HELD, hits_whole_store=True),
         KindRow("raft-slow-disk", "raft_strikes", "{nodes} had a slow disk {span}, when held Raft messages arrived",
-                hits_whole_store=True, disk="hangs"),
-    ], in_deep=True),
+                hits_whole_store=True, disk="hangs", excuses=_HANGS),
+    ], in_deep=True, setup=(Setup.RELAY, Setup.SETTLING)),
     NemesisRow("churn", "regions split, move and merge all the time", [
         KindRow("churn", "churn", "Regions split, moved and merged {span}"),
-    ], in_deep=True),
+    ], in_deep=True, precedes_outage=True, setup=(Setup.CHURN, Setup.SETTLING)),
     NemesisRow(OUTAGE, "one server fails for minutes, while the others must serve", [
         KindRow("outage-kill", "outage_faults", "{nodes} {was} dead {when}", is_grave=True),
         KindRow("outage-pause", "outage_faults", "{nodes} {was} paused {when}", is_grave=True),
         KindRow("outage-partition", "outage_faults", _CUT_OFF, is_grave=True),
-        KindRow("outage-disk-stall", "outage_faults", "{nodes} had a stalled disk {when}", is_grave=True, disk="hangs"),
-        KindRow("outage-disk-slow", "outage_faults", "{nodes} had a slow disk {when}", is_grave=True, disk="hangs"),
-        KindRow("outage-disk-full", "outage_faults", "{nodes} had a full disk {when}", is_grave=True, disk="fills"),
+        KindRow("outage-disk-stall", "outage_faults", "{nodes} had a stalled disk {when}", is_grave=True,
+                disk="hangs", excuses=_HANGS, excuses_silence=True),
+        KindRow("outage-disk-slow", "outage_faults", "{nodes} had a slow disk {when}", is_grave=True,
+                disk="hangs", excuses=_HANGS, excuses_silence=True),
+        KindRow("outage-disk-full", "outage_faults", "{nodes} had a full disk {when}", is_grave=True,
+                disk="fills", excuses=_FULL, excuses_silence=True),
         KindRow("outage-replace-store", "outage_faults", "{nodes} {was} dead {when}, for PD to replace {its} replicas",
                 is_grave=True),
         KindRow("outage-replace-pd", "outage_faults", "{nodes} {was} dead and removed from PD {when}", is_grave=True),
-    ], is_explored=False),  # it has rounds of its own
+    ], is_explored=False, needs_full_length=True, setup=(Setup.IDLE_REGIONS, Setup.PROBES), rules_out={
+        RAFT: _HIDES, "--record-messages": _HIDES, "--upgrade-to": "whose steps would end it early",
+    }),  # ``explore`` has a sort of round for it
     NemesisRow("slow-threads", "single threads of stores stand still in turn", [
         KindRow("slow-threads", "thread_faults", "{nodes} had slow threads {when}"),
-    ], weight=4),
+    ], weight=4, fits_programs=True),
     NemesisRow("settings", "settings of running stores change, and change back", [
         KindRow("setting-change", "setting_faults", "{nodes} had changed settings {when}"),
-    ], weight=3),
+    ], weight=3, fits_programs=True),
     NemesisRow("damage", "a store has damaged tables or a torn write, and is replaced", [
         KindRow("table-damage", "damage_faults", "{nodes} had damaged tables {when}", is_grave=True, disk="damages"),
         KindRow("torn-write", "damage_faults", "{nodes} had a torn write {when}", is_grave=True, disk="damages"),
@@ -238,6 +199,16 @@ def nemesis_row(name: str) -> NemesisRow:
 def kinds_where(has_fact: Callable[[KindRow], object]) -> tuple[str, ...]:
     """Return the kinds whose rows have a fact."""
     return tuple(name for name, row in _KINDS.items() if has_fact(row))
+
+
+def nemeses_where(has_fact: Callable[[NemesisRow], object]) -> tuple[str, ...]:
+    """Return the nemeses whose rows have a fact, in the order of the table."""
+    return tuple(row.name for row in TABLE if has_fact(row))
+
+
+def needs_setup(nemeses: Iterable[str], setup: Setup) -> bool:
+    """Return whether a run with these nemeses must set something up."""
+    return any(setup in nemesis_row(name).setup for name in nemeses)
 
 
 def needs_disks(name: str) -> bool:

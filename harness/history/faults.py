@@ -12,8 +12,8 @@ from quorumquake.harness.core.op import HEAL_ALL, REQUESTS, Op, label_of
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.fault_table import kind_row
-from quorumquake.harness.history.foreign_faults import Span, spans_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.other_tools import importers
 from quorumquake.harness.history.request_notes import Note, afterwards_in, request_words
 
 # The measurement at the removal of a fault that says why it was not in force all the time.
@@ -90,6 +90,11 @@ class InjectedFault(msgspec.Struct):
         """Whether the system does not promise to survive such a fault."""
         return kind_row(self.kind).beyond_assumptions
 
+    @property
+    def has_duration(self) -> bool:
+        """Whether it is lasting, or is in force all through its injection and then ends by itself, as ``raft-hold``."""
+        return self.lasting or (self.error is None and "{span}" in kind_row(self.kind).sentence)
+
 
 def faults_of(history: History) -> list[InjectedFault]:
     """Return the faults of a history in the order of their start."""
@@ -104,8 +109,8 @@ def read_faults(ops: Sequence[Op], end: int) -> list[InjectedFault]:
             start and its stop have the same kind and id. In histories of other tools, none of them has an id.
         end: time of the last entry of the history, in ns.
     """
-    if not any(map(_has_id, ops)):
-        return [_foreign_fault(span, end) for span in spans_of(ops).spans]
+    if _are_foreign(ops):
+        return importers().faults_in(ops, end)
     found: dict[tuple[str, str], InjectedFault] = {}
     pending: dict[tuple[str, str], Op] = {}
     active: dict[tuple[str, str], InjectedFault] = {}
@@ -154,7 +159,7 @@ def with_faults(anomalies: Sequence[Anomaly], history: History) -> list[Anomaly]
         clock = np.arange(history.n)
         ops = [op.replace(time=op.index) for op in ops]
     faults = read_faults(ops, int(clock[-1]))
-    unclear = None if any(map(_has_id, ops)) else spans_of(ops).unclear_ns
+    unclear = importers().unclear_from(ops) if _are_foreign(ops) else None
     afterwards = afterwards_in(faults)
     found: list[Anomaly] = []
     for anomaly in anomalies:
@@ -209,6 +214,11 @@ def _remove(fault: InjectedFault, invocation: Op, op: Op, measured: Any, verifie
         fault.error = fault.removal[NO_EFFECT]
 
 
+def _are_foreign(ops: Sequence[Op]) -> bool:
+    """Whether the nemesis of another tool may have recorded these operations."""
+    return bool(ops) and not any(map(_has_id, ops))
+
+
 def _has_id(op: Op) -> bool:
     """Whether a nemesis entry has a fault id, which only our own nemesis records."""
     return isinstance(op.value, dict) and "id" in op.value
@@ -216,21 +226,6 @@ def _has_id(op: Op) -> bool:
 
 def _identity(op: Op) -> str:
     return repr(op.value.get("id")) if isinstance(op.value, dict) else ""
-
-
-def _foreign_fault(span: Span, end: int) -> InjectedFault:
-    last = span.end and (span.end.completion or span.end.invocation)
-    return InjectedFault(
-        kind=span.kind,
-        start_ns=span.begin.invocation.time,
-        end_ns=end if last is None else last.time,
-        lasting=span.end is not span.begin,
-        healed=last is not None,
-        targets=span.targets,
-        plan={},
-        measured={},
-        verified=False,
-    )
 
 
 def _slot(op: Op) -> tuple[str, str]:

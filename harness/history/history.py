@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import bisect
-import copy
 import itertools
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -20,8 +19,7 @@ from quorumquake.harness.core.verdict import Reading
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, TYPES, Chunk, PlainEncoder
 from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
 from quorumquake.harness.history.format import Format, JsonLines, history_error
-from quorumquake.harness.history.importers.detection import format_of, with_meaning
-from quorumquake.harness.history.importers.names import Given
+from quorumquake.harness.history.other_tools import importers
 from quorumquake.harness.history.reader import read
 from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.history.run_folder import COLUMNS, is_in_run
@@ -116,11 +114,9 @@ class History:
         """
         encoder = encoder or PlainEncoder()
         source = path if isinstance(path, Source) else open_history(path)
-        if _is_of_run(source):
-            return load_as_it_is(source, encoder)
-        unused = copy.deepcopy(encoder)  # a file may turn out not to be plain when the encoder has seen a part of it
-        given = Given(ignored=source.ignored_fields, is_literal=True)
-        return with_meaning(lambda each: load_as_it_is(each, encoder if each is source else unused), source, given)
+        if is_of_run(source):
+            return load_in_format(source, JsonLines(), encoder)
+        return importers().load(source, encoder)
 
     @staticmethod
     def from_ops(ops: Iterable[Op], encoder: RowEncoder | None = None) -> History:
@@ -156,7 +152,7 @@ class History:
         return self._form.op(self._text(index), index)
 
     def number(self, position: int) -> int:
-        """Return the index of an operation in its file. In a foreign file it can differ from the position."""
+        """Return the index of an operation in its file. In a foreign file, index and position can differ."""
         if self._source.numbers is not None and 0 <= position < self.n:
             return int(self._source.numbers[position])
         if not self._form.foreign or not 0 <= position < self.n:
@@ -231,16 +227,16 @@ class History:
         )
 
 
-def load_as_it_is(source: Source, encoder: RowEncoder) -> History:
-    """Load a history without translating it. Raise ``Unusual`` if it needs a translation, see ``with_meaning``."""
-    form = JsonLines() if _is_of_run(source) else format_of(source)
+def load_in_format(source: Source, form: Format, encoder: RowEncoder) -> History:
+    """Load a history whose format is known, with the cached columns beside the file if they fit."""
     file = Path(source.name)
     columns = file.parent / COLUMNS
     use_columns = columns.is_file() and not form.foreign and not file.is_dir()
     return History(source, form, read(source, form, encoder, columns if use_columns else None), encoder)
 
 
-def _is_of_run(source: Source) -> bool:
+def is_of_run(source: Source) -> bool:
+    """Return whether a history lies in a run folder, so that its format is certain."""
     file = Path(source.name)
     return source.numbers is None and (is_in_run(file) or is_of_long_run(file))
 

@@ -36,7 +36,7 @@ class MessageBlock(msgspec.Struct, omit_defaults=True):
     is_end: bool = False
 
     def unpack(self) -> list[Message]:
-        """Return its messages as they are stored. Raises one of ``DAMAGE``."""
+        """Return the messages in their stored form. Raises one of ``DAMAGE``."""
         return _decode_messages(zlib.decompressobj().decompress(self.messages, BLOCK_BYTES)) if self.messages else []
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import zlib
 from array import array
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,15 +18,17 @@ from quorumquake.harness.core.interfaces import EncodesMany, RowEncoder
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import Chunk, ChunkHeader, encode, make_chunk, read_chunks, split_columns
 from quorumquake.harness.history.format import Block, Format, history_error, ints, validated
-from quorumquake.harness.history.importers.detection import format_of
-from quorumquake.harness.history.importers.native import read_natively
-from quorumquake.harness.history.importers.records import Plain, Unusual
+from quorumquake.harness.history.native import read_natively
 from quorumquake.harness.history.run_folder import HISTORY
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.tuning import no_garbage_collection
 
 # Errors that an encoder may raise for a value of another workload.
 _ENCODER_ERRORS: Final = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError)
+
+
+class OtherKind(UsageError):
+    """The file has an operation that does not fit the kind of history for which it is read."""
 
 
 def read(source: Source, form: Format, encoder: RowEncoder, columns: Path | None = None) -> list[Chunk]:
@@ -40,7 +42,6 @@ def read(source: Source, form: Format, encoder: RowEncoder, columns: Path | None
 
     Raises:
         UsageError: the file is not a history.
-        Unusual: it must be translated.
     """
     chunks = [] if columns is None else _matching_chunks(source, columns, encoder)
     if chunks and chunks[-1].header.end < source.size and getattr(encoder, "cumulative", False):
@@ -56,24 +57,6 @@ def read(source: Source, form: Format, encoder: RowEncoder, columns: Path | None
     if not chunks:
         raise UsageError(f"{source.name} has no operations")
     return chunks
-
-
-def each_op(source: Source) -> Iterator[Op]:
-    """Yield the operations, to detect the kind of a history. The file is read only as far as they are taken.
-
-    Raises:
-        UsageError: they are not a history, or there are none.
-        Unusual: the file must be translated.
-    """
-    warnings = len(source.warnings)
-    is_empty = True
-    for block in validated(source, format_of(source).blocks(source)):
-        del source.warnings[warnings:]  # ``read`` adds them again
-        is_empty = False
-        yield from block.ops
-    del source.warnings[warnings:]
-    if is_empty:
-        raise UsageError(f"{source.name} has no operations")
 
 
 # Cached columns.
@@ -127,17 +110,15 @@ def _encode_block(block: Block, source: Source, form: Format, encoder: RowEncode
     """Encode a block of parsed operations as columns of integers, and return them as one ``Chunk``.
 
     Raises:
-        UsageError: the encoder does not accept an operation.
+        OtherKind: the encoder does not accept an operation.
     """
     ops = block.ops
     try:
         fields, counts, rows = _encode_ops(ops, encoder)
     except _Refused as error:
-        if isinstance(form, Plain) and not form.is_literal:
-            raise Unusual from None  # a later entry may have what this one lacks
         start = block.start + int(block.lengths[: error.position].sum())
         start += form.lead(source.read(start, start + int(block.lengths[error.position])))
-        raise history_error(source, start, str(error), encoder.name) from None
+        raise OtherKind(*history_error(source, start, str(error), encoder.name).args) from None
     names = [op.f for op in ops]
     codes = {name: code for code, name in enumerate(dict.fromkeys(names))}
     f = ints(list(map(codes.__getitem__, names)))

@@ -43,6 +43,7 @@ LOGS = "logs"
 ORIGIN = "origin.json"
 RESULTS = "results.json"
 REPORT = "report.html"
+FUZZ_RESULT = "fuzz.json"  # in a folder of ``fuzz``
 LATEST = "latest"
 EPOCHS = "epochs"
 DATA = "data"

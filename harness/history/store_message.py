@@ -1,4 +1,4 @@
-"""One message between two stores, as the relay records it. The package ``transcript`` of the Go program writes it.
+"""One message between two stores, as the package ``transcript`` of the Go program writes it into the record.
 
 Each structure is an array in msgpack, so the order of its fields is a part of the format. Keys are as TiKV stores
 them: in groups of eight bytes, and without a timestamp. An empty ``end`` lies above all keys.

@@ -50,7 +50,7 @@ class Block(msgspec.Struct, omit_defaults=True):
     note: str = ""  # a sentence about something that the trace lacks
 
     def unpack(self) -> list[TracedRequest]:
-        """Return its requests as they are stored. Raises one of ``DAMAGE``."""
+        """Return the requests in their stored form. Raises one of ``DAMAGE``."""
         return _decode_requests(self._decompress())
 
     def routes(self) -> list[Route]:

@@ -1,4 +1,4 @@
-"""One request to a store, as the request trace records it. ``program/trace/fields.go`` of client-go writes it."""
+"""One request to a store, as ``program/trace/fields.go`` of client-go writes it into the request trace."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class MetLock(msgspec.Struct, omit_defaults=True, gc=False):
 
 
 class StoreAnswer(msgspec.Struct, omit_defaults=True, gc=False):
-    """How a request ended. It is recorded also if a fault hid it from the library.
+    """How a request ended. The trace has the answer even if a fault hid that answer from the library.
 
     Attributes:
         time: when it ended, in nanoseconds of the history.
@@ -123,7 +123,7 @@ class TracedRequest(msgspec.Struct, omit_defaults=True, gc=False):
         return self.owner_ts or self.start_ts
 
     def touches(self, key: bytes) -> bool:
-        """Return whether it names the key, or asks for a range with it. A scan ends at its region's border, though."""
+        """Return whether the request names the key, or a range with the key. A scan may end earlier, at a border."""
         if self.type in ("Scan", "RawScan"):
             return (self.start or b"") <= key and (self.end is None or key < self.end)
         return key in self.keys
@@ -150,7 +150,7 @@ class Route(msgspec.Struct, gc=False):
     answer: RouteEnd | None = None
 
     def is_under_way(self, since: int, until: int) -> bool:
-        """Return whether it had left its client, and had no answer yet, at some moment of this time."""
+        """Return whether the request had been sent, and had no answer yet, at some moment of the interval."""
         if self.answer is None:
             return since <= self.sent <= until
         return self.sent <= until and since <= self.answer.time and self.answer.error != "NotSent"

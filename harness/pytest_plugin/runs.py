@@ -11,11 +11,11 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.history import History
+from quorumquake.harness.outcomes.known import KnownEntry, entries_of
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
 from quorumquake.reports.console import as_json
-from quorumquake.reports.known import KnownEntry, entries_of
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.story.build import build_story
 from quorumquake.reports.terminal import run_text

@@ -1,4 +1,4 @@
-"""Makes the cluster that ``--cluster`` names, and the service above it. Nothing is started yet."""
+"""Makes the cluster that ``--cluster`` names. Nothing is started yet."""
 
 from __future__ import annotations
 
@@ -13,46 +13,36 @@ from typing import Final, NamedTuple
 from quorumquake.cluster.api import READ_REPLICAS, READ_WEAKLY, Capability, Cluster, Node
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
-from quorumquake.cluster.facilities import Session, facilities_of
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.proxy import Proxy
-from quorumquake.cluster.service import RemoteService, ServiceCluster
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.cluster.sql.claims import REPEATABLE_READ, level_claim
-from quorumquake.cluster.sql.cluster import SqlCluster, identify
-from quorumquake.cluster.sql.store import NO_TIMESTAMPS
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import ONLY_RAW_KEYS
 from quorumquake.cluster.tikv.clients.library import require_access
 from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup
-from quorumquake.harness.check.one_history import has_tikv_transactions, tests_the_level
-from quorumquake.harness.config.database_url import DatabaseUrl
 from quorumquake.harness.config.option_table import RUNNING
-from quorumquake.harness.config.option_types import ASGI, MIXED, NONE
-from quorumquake.harness.config.options import RUN, UNNAMED_HOSTS, RunOptions
+from quorumquake.harness.config.option_types import MIXED, NONE
+from quorumquake.harness.config.options import UNNAMED_HOSTS, RunOptions
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.stall_bound import Timers
-from quorumquake.harness.history.fault_table import OUTAGE, kind_row, needs_disks
+from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.history.fault_table import kind_row, needs_disks, needs_setup
+from quorumquake.harness.tested_system import SystemUnderTest, system_of
 from quorumquake.nemesis.name_hints import require_nemeses
+from quorumquake.nemesis.own_faults import OWN
 from quorumquake.nemesis.registry import (
     ALL,
-    CHURN,
-    CLIENT_PARTITION,
-    CLOCK,
-    CONNECTION_CUT,
-    FAILPOINTS,
     NEMESES,
-    OWN,
-    RAFT,
     SETS,
     takes_stores_away,
 )
-from quorumquake.workloads.parts.registry import WORKLOADS, Traits, judges_only_timestamps, traits_of
+from quorumquake.workloads.parts.registry import WORKLOADS, Traits, traits_of
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
 _UNLISTED: Final = {
@@ -80,28 +70,32 @@ def offer_of(options: RunOptions, prepared_for: tuple[str, ...] = ()) -> Cluster
     return ClusterOffer(cluster.capabilities(), cluster.nodes)
 
 
-def make_cluster(options: RunOptions, *, quick_elections: bool = False, session: Session | None = None) -> Cluster:
-    """Make the cluster of a run, with the service above it if the run has one.
+def make_cluster(
+    options: RunOptions, *, quick_elections: bool = False, system: SystemUnderTest | None = None
+) -> Cluster:
+    """Make the cluster of a run.
 
     Args:
         options: the options of the run.
         quick_elections: whether simulated regions elect their leaders quickly, and keep short logs.
-        session: how clients use an SQL database. Without it, the cluster knows only the URL.
+        system: the result of ``system_of``, if the caller goes on to use it.
 
     Raises:
-        UsageError: there is no such bug, or the service does not go together with the cluster.
+        UsageError: there is no such bug, or the options do not go together with the cluster.
     """
+    system = system or system_of(options)
     if options.bug is not None and options.bug not in BUGS:
         raise unknown_name("bug", options.bug, BUGS)
-    proxy = Proxy() if {CONNECTION_CUT, CLIENT_PARTITION} & set(options.nemesis) else None  # it costs time
-    if options.target and options.uses_sql:
-        raise UsageError("a service uses its SQL database by itself: omit --cluster if you give --target")
+    proxy = Proxy() if needs_setup(options.nemesis, Setup.PROXY) else None  # it costs time
     if options.hosts and options.cluster_choice.in_kubernetes:
         raise UsageError("on Kubernetes the nodes are found by their labels: omit --hosts")
-    cluster = _plain_cluster(options, None if options.target else proxy, quick_elections, session)
+    zones = Zones.of(options.zones, options.round_trips, options.client_zone)
+    if zones and options.cluster_choice.kind not in ("sim", "docker"):
+        raise UsageError("--zones needs --cluster sim or --cluster docker")
+    cluster = system.make_cluster(options, proxy, functools.partial(_tikv_cluster, options, zones, quick_elections))
     if options.hosts:
         cluster = _with_hosts(options, cluster)
-    return _with_service(options, cluster, proxy) if options.target else cluster
+    return system.wrap_cluster(options, proxy, cluster)
 
 
 def _with_hosts(options: RunOptions, cluster: Cluster) -> Cluster:
@@ -114,10 +108,7 @@ def _with_hosts(options: RunOptions, cluster: Cluster) -> Cluster:
     return ClusterWithHosts(cluster, read_hosts(Path(options.hosts)), Path(options.hosts))
 
 
-def _plain_cluster(options: RunOptions, proxy: Proxy | None, quick_elections: bool, session: Session | None) -> Cluster:
-    zones = Zones.of(options.zones, options.round_trips, options.client_zone)
-    if zones and options.cluster_choice.kind not in ("sim", "docker"):
-        raise UsageError("--zones needs --cluster sim or --cluster docker")
+def _tikv_cluster(options: RunOptions, zones: Zones | None, quick_elections: bool, proxy: Proxy | None) -> Cluster:
     match options.cluster_choice.kind:
         case "sim":
             bugs = frozenset({options.bug} if options.bug else ())
@@ -129,12 +120,10 @@ def _plain_cluster(options: RunOptions, proxy: Proxy | None, quick_elections: bo
             return _in_docker(options, proxy, zones)
         case "k8s":
             return _in_kubernetes(options, proxy)
-        case "sql":
-            return SqlCluster(session or Session(options.cluster, server="", level=""), proxy)
-        case "pd" | "unknown":  # it refuses all URLs but its own
-            return ExternalCluster(options.cluster, options.used_library, proxy, _access_of(options))
         case "none":
             return ExternalCluster("", options.used_library, proxy)
+        case _:  # it refuses all URLs but those of PD
+            return ExternalCluster(options.cluster, options.used_library, proxy, _access_of(options))
 
 
 def _access_of(options: RunOptions) -> Access:
@@ -171,13 +160,13 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
         else:
             cluster = DockerCluster.new(servers, "", options.used_library, options.releases[1:])
         cluster.set_up_for(needs_of(options))
-        cluster.memory.joining = int("membership" in options.nemesis)
+        cluster.memory.joining = int(needs_setup(options.nemesis, Setup.JOINING_STORE))
         if options.uses_library and not options.uses_raw and cluster.setup.serves_only_raw_keys():
             raise UsageError(f"{servers.files_of('tikv')} {ONLY_RAW_KEYS}")
     cluster.api.use_keys_of(Access.of(options))
     cluster.client_links.proxy = proxy
-    cluster.needs_failpoints = FAILPOINTS in options.nemesis
-    cluster.needs_relay = RAFT in options.nemesis or options.record_messages
+    cluster.needs_failpoints = needs_setup(options.nemesis, Setup.FAILPOINTS)
+    cluster.needs_relay = needs_setup(options.nemesis, Setup.RELAY) or options.record_messages
     cluster.keeps_drift = options.faults is not None
     return cluster.in_zones(zones)
 
@@ -191,12 +180,12 @@ def needs_of(options: RunOptions) -> RunNeeds:
     reads_replicas = "stale" in traits.own_modes or READ_REPLICAS in traits.needs
     return RunNeeds(
         stale_reads=options.read_from in ("stale", "safe-ts", MIXED) or reads_replicas,
-        drift=CLOCK in options.nemesis,
+        drift=needs_setup(options.nemesis, Setup.DRIFT),
         store_faults=takes_stores_away(options.nemesis),
         seed=options.seed if options.vary_settings else None,
-        churn=CHURN in options.nemesis,
-        raft_faults=RAFT in options.nemesis,
-        outages=OUTAGE in options.nemesis,
+        churn=needs_setup(options.nemesis, Setup.CHURN),
+        raft_faults=needs_setup(options.nemesis, Setup.RELAY),
+        outages=needs_setup(options.nemesis, Setup.IDLE_REGIONS),
         only_new=options.only_new,
         later_version="".join(options.releases[1:]),
     )
@@ -222,20 +211,6 @@ def _in_kubernetes(options: RunOptions, proxy: Proxy | None) -> Cluster:
             f"{options.cluster} comes from a file, not from --cluster: give --image to confirm a run there"
         )
     return KubernetesCluster(options, proxy)
-
-
-def _with_service(options: RunOptions, cluster: Cluster, proxy: Proxy | None) -> Cluster:
-    """Put the service of ``--target`` above a cluster. The proxy stands between the clients and the service."""
-    if not options.target.startswith(ASGI):
-        if isinstance(cluster, SimCluster):
-            raise UsageError("a service at a URL cannot use --cluster sim; run it there with --target asgi:MODULE:APP")
-        return ServiceCluster(options.target, RemoteService(options.target, cluster.clock, proxy), cluster)
-    if not isinstance(cluster, SimCluster):
-        raise UsageError(f"--target {ASGI}MODULE:APP runs the service in the simulation; it needs --cluster sim")
-    from quorumquake.cluster.sim.service import SimService  # noqa: PLC0415 (slow, and only needed here)
-
-    streams = Streams(options.seed).below("service")
-    return ServiceCluster(options.target, SimService(options.target.removeprefix(ASGI), cluster, streams), cluster)
 
 
 def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
@@ -266,32 +241,3 @@ def missing_capability(workload: Workload | type[Workload], capabilities: Mappin
     found = [capabilities.get(need, _UNLISTED.get(need, _NO_SERVICE)) for need in traits_of(workload).needs]
     lacking = [capability for capability in found if not capability.available]
     return lacking[0].reason if lacking else ""
-
-
-def choose_session(options: RunOptions, workload: Workload) -> Session:
-    """Query the SQL database for its product and default isolation level; return how the clients must use it.
-
-    If the level permits lost updates, transactions compensate with locks, unless ``--locks`` asks for another mode.
-
-    Raises:
-        EnvironmentFailure: the database does not answer.
-        UsageError: it cannot do what the run asks for.
-    """
-    if judges_only_timestamps(workload):
-        raise UsageError(f"the workload {options.workload} has neither `kind` nor `checkers`, so {NO_TIMESTAMPS}")
-    if options.reader and not tests_the_level(workload):
-        raise UsageError(f"--reader is for append and rw-register: {options.workload} must read its own writes")
-    if options.reader and DatabaseUrl.parse(options.reader).protocol != DatabaseUrl.parse(options.cluster).protocol:
-        raise UsageError("--reader must be the same kind of database as --cluster")
-    server, default_level = identify(options.cluster)
-    claim = level_claim(server, options.isolation or default_level)
-    if not has_tikv_transactions(server, claim.level, options.reader):
-        for option in (RUN["commit"], RUN["read-from"], RUN["staleness"]):
-            if getattr(options, option.field) != option.off:
-                raise UsageError(
-                    f"--{option.name} needs TiKV, or TiDB at {REPEATABLE_READ}; this is {server} at {claim.level}"
-                )
-    may_lock = options.locks == "pessimistic" if options.locks else traits_of(workload).has_transactions
-    return Session(
-        options.cluster, server, claim.level, compensates=claim.needs_locks and may_lock, reader=options.reader
-    )

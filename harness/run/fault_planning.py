@@ -26,7 +26,6 @@ from quorumquake.harness.run.clusters import (
 )
 from quorumquake.nemesis.blast_radius import narrow, require_allowed
 from quorumquake.nemesis.clock_faults import StaleLease
-from quorumquake.nemesis.outage_faults import ReplacedStore
 from quorumquake.nemesis.outage_schedule import cycle_s, draw_with_outages
 from quorumquake.nemesis.registry import (
     ALL,
@@ -109,11 +108,10 @@ def fit_faults(
     """
     if options.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in choice.injected:
         raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
-    if OUTAGE in choice.injected:
-        _refuse_beside_outage(options, choice)
     capabilities = cluster.capabilities()
     if options.record_messages:
-        _require_relay(capabilities.get(RELAY_RAFT), choice)
+        _require_relay(capabilities.get(RELAY_RAFT))
+    _refuse_conflicts(options, choice)
     # With ``all``, the selection says what the cluster lacks, although the run does not have all that it supports.
     selection = select([*choice.injected, ALL] if choice.removed else choice.injected, capabilities, cluster.nodes)
     unwanted = {kind for name in choice.removed for kind in NEMESES[name].kinds}
@@ -133,7 +131,7 @@ def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Setti
     if not choice.expendable or choice.left_out or options.faults is not None:
         return choice
     others = [name for name in choice.injected if name != OUTAGE]
-    taken_s = outage_limit_s(options, [OUTAGE]) if OUTAGE in choice.injected else 0
+    taken_s = needed_limit_s(options, [OUTAGE]) if OUTAGE in choice.injected else 0
     left_out = choose_left_out(
         [name for name in others if name not in choice.added or _is_disruptive(name)],
         choice.expendable,
@@ -206,36 +204,34 @@ def _draw_faults(
     return schedule.with_parameters(StaleLease.kind, back_ms=round(options.lease_step_s * 1000))
 
 
-def outage_limit_s(options: RunOptions, nemeses: Sequence[str]) -> float:
-    """Return the time limit that suits one outage beside the other nemeses; 0 if the run can have no outage."""
+def needed_limit_s(options: RunOptions, nemeses: Sequence[str]) -> float:
+    """Return the default time limit for these nemeses: one cycle if they have an outage, and otherwise 0."""
     if OUTAGE not in nemeses or not (options.docker or options.simulated):
         return 0.0
     return float(cycle_s(timers_for(options), len(nemeses) - 1))
 
 
-def announce_outages(schedule: Schedule, cluster: Cluster) -> None:
-    """Let the cluster shorten its timers if PD must replace a store's replicas."""
-    expect = facilities_of(cluster).expect_lost_store
-    if expect and any(fault.kind == ReplacedStore.kind for fault in schedule.faults):
-        expect()
+def prepare_cluster(schedule: Schedule, cluster: Cluster) -> None:
+    """Let each kind of fault in the schedule ask the cluster for what it needs."""
+    for kind in dict.fromkeys(fault.kind for fault in schedule.faults):
+        FAULTS[kind].prepare_cluster(cluster)
 
 
-def _require_relay(relay: Capability | None, choice: FaultChoice) -> None:
+def _require_relay(relay: Capability | None) -> None:
     if relay is None:
         raise UsageError("--record-messages needs --cluster docker, which creates the stores for this run")
     if not relay.available:
         raise UsageError(f"--record-messages does not work here: {relay.reason}")
-    if OUTAGE in choice.injected:
-        reason = "whose relay hides that a store is unreachable"
-        raise UsageError(f"{OUTAGE} does not work with --record-messages, {reason}: omit one of them")
 
 
-def _refuse_beside_outage(options: RunOptions, choice: FaultChoice) -> None:
-    if RAFT in choice.injected:
-        remedy = f"add {MINUS}{RAFT} to --nemesis" if RAFT in choice.added else "omit one of them"
-        raise UsageError(f"{OUTAGE} does not work with {RAFT}, whose relay hides that a store is unreachable: {remedy}")
-    if len(options.releases) > 1:
-        raise UsageError(f"{OUTAGE} does not work with --upgrade-to, whose steps would end it early: omit one of them")
+def _refuse_conflicts(options: RunOptions, choice: FaultChoice) -> None:
+    """Raise a UsageError if the run has a nemesis or an option that the row of one of its nemeses rules out."""
+    given = {"--record-messages": options.record_messages, "--upgrade-to": len(options.releases) > 1}
+    for name in choice.injected:
+        for other, reason in nemesis_row(name).rules_out.items():
+            if other in choice.injected or given.get(other):
+                remedy = f"add {MINUS}{other} to --nemesis" if other in choice.added else "omit one of them"
+                raise UsageError(f"{name} does not work with {other}, {reason}: {remedy}")
 
 
 def notes_on_faults(options: RunOptions, schedule: Schedule, topology: Topology) -> tuple[str, ...]:

@@ -77,7 +77,7 @@ class LiveRun:
         features = features_of(spec)
         self._wrappers = features.having(Feature.wrap_store)
         self._pool = None
-        if cluster.pd_addresses or spec.uses_sql:  # a client can hang or crash its process, or be killed
+        if cluster.pd_addresses or facilities_of(cluster).recipe:  # a client can hang, crash or be killed
             assert folder is not None
             self._pool = _make_pool(plan, folder, self._wrappers, features.settings.collects_garbage)
         self._state = RunState()
@@ -228,8 +228,8 @@ class LiveRun:
             require_modes(self._cluster.describe(), required_modes(self._run.features, self._workload))
         step("starting the client processes")
         facilities = facilities_of(self._cluster)
-        if facilities.session:
-            await pool.start((), session=facilities.session)
+        if facilities.recipe:
+            await pool.start((), recipe=facilities.recipe)
         else:
             access = replace(Access.of(self._spec), names=facilities.names)
             await pool.start(self._cluster.pd_addresses, routes=facilities.routes, access=access)

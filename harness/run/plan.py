@@ -17,8 +17,7 @@ import msgspec
 from quorumquake.checkers.models import require_known
 from quorumquake.checkers.run.coverage import modes_missed
 from quorumquake.cluster.api import Capability, Cluster
-from quorumquake.cluster.facilities import Session, facilities_of
-from quorumquake.cluster.service import SERVICE
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import (
@@ -27,7 +26,7 @@ from quorumquake.cluster.tikv.clients.library import (
     describe_library,
     require_access,
 )
-from quorumquake.harness.check.files import require_models
+from quorumquake.harness.check.verdicts import require_models
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import read_options, use_replacements
 from quorumquake.harness.config.options import RUN, SERVERS, RunOptions, RunSpec
@@ -35,36 +34,30 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import HasModes, Workload
 from quorumquake.harness.core.op import ReadFrom
 from quorumquake.harness.core.text import either
-from quorumquake.harness.core.traces import TRACEPARENT
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import AddedFaults
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.run.asked import read_asked_run
 from quorumquake.harness.run.auto_rate import ChosenLoad, choose_load
 from quorumquake.harness.run.chosen_driver import driver_of
-from quorumquake.harness.run.clusters import (
-    choose_session,
-    make_cluster,
-    missing_capability,
-    offer_of,
-)
+from quorumquake.harness.run.clusters import make_cluster, missing_capability
 from quorumquake.harness.run.fault_planning import (
-    announce_outages,
     choose_faults,
     fit_faults,
     keeping_disks,
     limit_to_hosts,
     make_schedule,
+    needed_limit_s,
     notes_on_faults,
-    outage_limit_s,
+    prepare_cluster,
     topology_of,
 )
 from quorumquake.harness.run.stored import features_of
+from quorumquake.harness.tested_system import system_of
 from quorumquake.nemesis.registry import ALL, DEEP, Selection
 from quorumquake.nemesis.schedule import (
     Schedule,
 )
-from quorumquake.workloads.http import Http
 from quorumquake.workloads.parts.client import Keyspace
 from quorumquake.workloads.parts.modes import MIXED_COMMITS, Modes
 from quorumquake.workloads.parts.registry import make_workload, traits_of
@@ -98,7 +91,7 @@ def plan_run(spec: RunSpec) -> Plan:
 
     Raises:
         UsageError: the options do not fit together.
-        EnvironmentFailure: the cluster cannot have one of the faults, or an SQL database does not answer.
+        EnvironmentFailure: the cluster cannot have one of the faults, or does not answer.
     """
     driver = driver_of(spec)
     spec = dataclasses.replace(spec, library=driver.facts if driver else None)
@@ -107,25 +100,20 @@ def plan_run(spec: RunSpec) -> Plan:
     traits = traits_of(workload)
     features = features_of(spec)
     features.refuse(workload)
-    if spec.target and SERVICE not in traits.needs:
-        raise UsageError(f"--target is for the workload http, not for {spec.workload}")
+    system = system_of(spec)
+    system.refuse_workload(spec, workload)
     pipelining.check_options(spec, traits.usual_locks)
     if spec.uses_library:
         require_access(spec.used_library, Access.of(spec))
-    if spec.uses_sql:  # refuse what no database can do before connecting to one
-        _require_support(spec, workload, offer_of(spec).capabilities)
-        session = choose_session(spec, workload)
-        spec = _with_session(spec, session)
-        cluster = make_cluster(spec, session=session)
-    else:
-        cluster = make_cluster(spec, quick_elections=features.settings.has_quick_elections)
-        _require_support(spec, workload, cluster.capabilities())
+    cluster = make_cluster(spec, quick_elections=features.settings.has_quick_elections, system=system)
+    _require_support(spec, workload, cluster.capabilities())
+    spec = system.identify(spec, workload)
     set_modes(workload, spec)
 
     faults, selection = fit_faults(spec, _chosen_faults(spec), cluster, features.settings)
     topology = topology_of(spec, cluster, workload, selection)
     schedule = make_schedule(spec, faults, selection, topology, features.settings)
-    announce_outages(schedule, cluster)
+    prepare_cluster(schedule, cluster)
     notes = notes_on_faults(spec, schedule, topology)
     if hosts := facilities_of(cluster).hosts:
         schedule = limit_to_hosts(spec, schedule, hosts, Keyspace(workload.name, run_id))
@@ -135,7 +123,7 @@ def plan_run(spec: RunSpec) -> Plan:
     is_drawn = spec.faults is None and spec.operations is None  # the author of a scenario decides what it shows
     needs_overlap = is_drawn and spec.concurrency > 1 and traits.has_transactions
     stored = dataclasses.replace(spec, needs_overlap=needs_overlap, **faults.spec_fields())
-    trace_seed = _start_traces(workload, spec, run_id)
+    trace_seed = system.start_traces(spec, workload, run_id)
     return Plan(stored, run_id, cluster, workload, selection, schedule, trace_seed, driver, notes=notes)
 
 
@@ -145,22 +133,6 @@ def _chosen_faults(spec: RunSpec) -> FaultChoice:
     if choice.asked is None and not spec.simulated:  # it repeats a run of an older version
         return choice._replace(asked=spec.asked_nemeses())
     return choice
-
-
-def _with_session(spec: RunSpec, session: Session) -> RunSpec:
-    """Return a copy of a spec that records the server, the isolation level and the locks of its SQL session."""
-    changes: dict[str, Any] = {"server": session.server, "isolation": session.level}
-    if session.compensates and not spec.locks:
-        changes.update(locks="pessimistic", added_locks=True)
-    return dataclasses.replace(spec, **changes)
-
-
-def _start_traces(workload: Workload, options: RunOptions, run_id: str) -> str:
-    """Give an HTTP workload the seed of its trace ids, and return the seed; empty if the workload sends no traces."""
-    if not isinstance(workload, Http) or workload.service.has_header(TRACEPARENT):
-        return ""
-    workload.trace_seed = f"{run_id}-{options.seed}-{options.timing}" if options.simulated else run_id
-    return workload.trace_seed
 
 
 def _require_support(options: RunOptions, workload: Workload, capabilities: Mapping[str, Capability]) -> None:
@@ -186,7 +158,7 @@ def set_modes(workload: Workload, options: RunOptions) -> None:
         workload.modes = Modes.of(options, workload.usual_locks)
     elif names := [f"--{name}" for name in MODES if getattr(options, RUN[name].field) != RUN[name].off]:
         raise UsageError(f"{names[0]} is for transactions, and the workload {options.workload} has none")
-    if not options.simulated and not options.uses_sql and options.client == "tikv-client":
+    if options.uses_library and options.client == "tikv-client":
         for name in ("commit", "read-from"):
             mode = getattr(options, RUN[name].field)
             if mode != RUN[name].off:
@@ -194,11 +166,11 @@ def set_modes(workload: Workload, options: RunOptions) -> None:
 
 
 def used_client(spec: RunSpec) -> str:
-    """Return a phrase that names the client library or the SQL server, such as `` with client-go 2.0.8``; or empty."""
-    if spec.server:
-        return f" ({spec.server}, {spec.isolation}{f', {spec.locks} locks' if spec.locks else ''})"
+    """Return a phrase that names the client library or the server, such as `` with client-go 2.0.8``; or empty."""
+    if not spec.uses_library:
+        return system_of(spec).describe(spec)
     reason = f" ({spec.client_reason})" if spec.client_reason else ""
-    return f" with {describe_library(spec.used_library)}{reason}" if spec.uses_library else ""
+    return f" with {describe_library(spec.used_library)}{reason}"
 
 
 def unused_modes(spec: RunSpec) -> str:
@@ -278,8 +250,8 @@ def spec_of(
             options = _suited_to(added, options, asked.given_to_workload)
     faults = choose_faults(options, added_nemeses)
     options = keeping_disks(options, faults)
-    outage_s = 0 if "time-limit" in asked.given else outage_limit_s(options, faults.injected)
-    length: dict[str, Any] = {"time_limit_s": outage_s or options.time_limit_s}
+    needed_s = 0 if "time-limit" in asked.given else needed_limit_s(options, faults.injected)
+    length: dict[str, Any] = {"time_limit_s": needed_s or options.time_limit_s}
     load = ChosenLoad(options.rate, options.concurrency)
     if asked.has_auto_rate:
         load = choose_load(options, keeps_concurrency="concurrency" in asked.given)

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any, ParamSpec
 
 import quorumquake
-from quorumquake.harness.check.files import Report, ignore
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.stored_run import read_spec
+from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.known import KnownAnomaly

@@ -32,7 +32,7 @@ _PR_SET_PDEATHSIG: Final = 1
 
 
 class Child:
-    """A child process, and this end of the socket to it. Call ``kill`` in the end, also if it has ended."""
+    """A child process, and the parent's end of their socket. Always call ``kill``, even if the child has ended."""
 
     def __init__(self, pid: int, connection: socket.socket) -> None:
         self.pid = pid

@@ -1,7 +1,7 @@
 """Finds the Go programs of quorumquake: in the installed wheel, or in the user's cache folder.
 
 ``cluster.tikv.clients.client_go.build`` builds both with the Go that this module finds.
-``harness.history.importers.native_build`` builds the reader alone.
+``harness.history.native_build`` builds the reader alone.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class GoProgram(NamedTuple):
 
 
 CLIENT: Final = GoProgram("client-go", _ROOT / "cluster" / "tikv" / "clients" / "client_go" / "program")
-READER: Final = GoProgram("reader", _ROOT / "harness" / "history" / "importers" / "go_reader")  # of long histories
+READER: Final = GoProgram("reader", _ROOT / "harness" / "history" / "go_reader")  # of long histories
 PROGRAMS: Final = (CLIENT, READER)
 
 

@@ -1,7 +1,8 @@
 """Starts client processes quickly: a fork server has imported everything they need.
 
 The fork server of the standard library would import the caller's main module in each process. Ours imports only the
-workload and the features that wrap stores. It does not import tikv-client, whose threads do not survive a fork.
+workload, the stores and the features that wrap them. It does not import tikv-client, whose threads do not survive a
+fork.
 
 All these processes end with the harness, even if it is killed: the kernel kills the server when the harness ends, and
 the client processes when the server ends.
@@ -22,7 +23,7 @@ import msgspec
 
 from quorumquake.harness.system.children import Child, die_with_parent, fork
 from quorumquake.harness.workers.messages import Job
-from quorumquake.harness.workers.process import load_workload, load_wrappers, run_client_process
+from quorumquake.harness.workers.process import load_opener, load_workload, load_wrappers, run_client_process
 
 _STDERR: Final = 2
 
@@ -63,8 +64,9 @@ def serve(control: socket.socket, job_json: str, harness_pid: int) -> NoReturn:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the client processes
     die_with_parent(harness_pid)
     job = msgspec.json.decode(job_json, type=Job)
-    load_workload(job)  # these two import modules
+    load_workload(job)  # these three import modules
     load_wrappers(job)
+    load_opener(job)
     gc.collect()
     gc.freeze()  # a collection would copy the memory that the client processes share
     while (request := socket.recv_fds(control, 1, 1))[0]:

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from quorumquake.cluster.facilities import Session
+from quorumquake.cluster.facilities import StoreRecipe
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT, Driver
 from quorumquake.harness.config.options import RunSpec
@@ -29,7 +29,7 @@ class Job(msgspec.Struct, frozen=True):
         deadline_ns: the time limit of an operation.
         client: the name of the client library.
         routes: ``SERVER=PROXY`` for each server that is reached through a proxy.
-        session: how to use an SQL database instead.
+        recipe: how to open stores without a client library of TiKV; None: ``client`` opens them.
         access: the paths of the certificates, and the keyspace.
         guards_old_reads: whether other programs may collect garbage; see ``cluster.old_reads``.
         wrappers: the features that wrap the stores, by ``harness.feature.names_of``.
@@ -45,7 +45,7 @@ class Job(msgspec.Struct, frozen=True):
     deadline_ns: int
     client: str = DEFAULT
     routes: Sequence[str] = ()
-    session: Session | None = None
+    recipe: StoreRecipe | None = None
     access: Access = PLAIN
     guards_old_reads: bool = False
     wrappers: Sequence[str] = ()

@@ -21,7 +21,7 @@ import msgspec
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.errors import Unavailable
 from quorumquake.cluster.api.requests import ClientRequests
-from quorumquake.cluster.facilities import Session
+from quorumquake.cluster.facilities import StoreRecipe
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT, Driver
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -135,7 +135,7 @@ class WorkerPool:
         addresses: tuple[str, ...],
         *,
         routes: Sequence[str] = (),
-        session: Session | None = None,
+        recipe: StoreRecipe | None = None,
         access: Access = PLAIN,
     ) -> None:
         """Start the client processes for a cluster that is running now; ``Job`` describes the arguments.
@@ -144,10 +144,10 @@ class WorkerPool:
             EnvironmentFailure: they do not start.
         """
         self._forker = ForkServer(
-            msgspec.structs.replace(self._job, addresses=addresses, routes=routes, session=session, access=access),
+            msgspec.structs.replace(self._job, addresses=addresses, routes=routes, recipe=recipe, access=access),
             self._log,
         )
-        processes = client_processes("sql" if session else self._job.client, self._concurrency)
+        processes = client_processes("" if recipe else self._job.client, self._concurrency)
         self._connections = [self._connect({}, 0) for _ in range(processes)]
         try:
             async with asyncio.timeout(START_S):
@@ -277,7 +277,7 @@ class WorkerPool:
                 commit.set_result((connection, news, client.running))
 
     async def next_commit(self) -> tuple[WorkerConnection, Committing, OpenOp]:
-        """Wait until a client is about to commit; return its connection, its announcement and its open operation."""
+        """Wait until a client is about to commit; return its connection, announcement and open operation."""
         commit = asyncio.get_running_loop().create_future()
         self._commits.add(commit)
         self._announce_commits(on=True)

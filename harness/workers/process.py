@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import importlib
 import os
+import pkgutil
 import socket
 import time
 import traceback
@@ -25,7 +26,6 @@ from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, SENDING_PROCESS
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
-from quorumquake.cluster.sql.store import SqlStore
 from quorumquake.cluster.tikv.access_check import probe, read_one_key
 from quorumquake.cluster.tikv.clients.library import Openers, OpenStore, divided_openers, store_opener
 from quorumquake.cluster.tikv.pd_api import PdApi
@@ -59,12 +59,17 @@ def load_wrappers(job: messages.Job) -> list[Feature]:
     return Features.named(job.spec, job.wrappers).each if job.spec else []
 
 
+def load_opener(job: messages.Job) -> OpenStore | None:
+    """Import and return what opens the stores of a job's recipe; None if the job has no recipe."""
+    return pkgutil.resolve_name(job.recipe.function)(job.recipe.settings) if job.recipe else None
+
+
 def _store_openers(job: messages.Job) -> Openers:
     """Return what opens the clients of the workload, and those of the harness. They differ only with a driver."""
     settings = (job.addresses, job.deadline_ns / SECOND - SPARE_S, job.routes, job.access)
     if job.driver:
         return divided_openers(job.driver, *settings, trace=job.trace)
-    opener = partial(SqlStore, job.session) if job.session else store_opener(job.client, *settings, trace=job.trace)
+    opener = load_opener(job) or store_opener(job.client, *settings, trace=job.trace)
     return Openers(opener, opener, opener)
 
 

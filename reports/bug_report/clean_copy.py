@@ -18,8 +18,8 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import NEMESIS
 from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
 from quorumquake.harness.history.run_folder import MESSAGES, REQUESTS, SCENARIO, RunFolder, open_regular, read_regular
+from quorumquake.harness.outcomes.real_shrink import SHRUNK
 from quorumquake.reports.bug_report.redaction import lines_without_secrets, without_cluster_details, without_secrets
-from quorumquake.reports.real_shrink import SHRUNK
 
 SHRUNK_SCENARIO: Final = "shrunk.toml"
 
@@ -89,7 +89,7 @@ class CleanCopy:
             self._copy(self._clean_json, source / finding / "program.json")
             self._copy(_copy_unchanged, source / finding / "main.go")
         if not self.hides_cluster:
-            self._copy(_clean_log, *sorted(source.glob("logs*/*.log")), source / "client.log")
+            self._copy(_clean_log, *sorted(source.glob("logs*/**/*.log")), source / "client.log")
 
     def add(self, name: str, text: str) -> None:
         """Add a small file that the run folder does not have."""

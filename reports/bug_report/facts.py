@@ -7,17 +7,28 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.checkers.run.server_exits import CRASH, UNREADABLE
-from quorumquake.harness.core.text import listed, lower_first
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly, Results
-from quorumquake.harness.history.run_folder import read_if_sound
+from quorumquake.harness.history.run_folder import SCENARIO, read_if_sound
+from quorumquake.harness.outcomes.real_shrink import SHRUNK, ShrinkResult
 from quorumquake.reports.bug_report.clean_copy import CleanCopy
+from quorumquake.reports.bug_report.known_bugs import known_sentences
 from quorumquake.reports.bug_report.markdown import IssueFacts
-from quorumquake.reports.real_shrink import SHRUNK, ShrinkResult
+from quorumquake.reports.bug_report.steps import run_notes
 from quorumquake.reports.rules import rule_sentence
 from quorumquake.reports.run_facts import applied_command, run_facts
 from quorumquake.reports.wording import anomaly_counts, describe_anomaly, headline
 
 _RULE_ONLY: Final = "The recorded messages between the stores break that rule. This proves no harm to a client."
+_KINDS: Final = 2  # of faults in a title, at most
+# The promises that the most common anomalies break.
+PROMISES: Final = {
+    "stale-read": "A read returns the newest value that was committed before its timestamp.",
+    "non-linearizable": "Each operation takes effect at one moment between its call and its answer.",
+    "lost-update": "Of two transactions that read the same version of a key and write that key, at most one commits.",
+    "false-failure": "A transaction has no effect if its commit returns a definite failure.",
+}
 
 
 class Servers(msgspec.Struct):
@@ -36,7 +47,7 @@ class _Described(msgspec.Struct):
     versions: dict[str, str] = {}
 
 
-def issue_facts(copy: CleanCopy, results: Results, anomaly: Anomaly) -> IssueFacts:
+def issue_facts(copy: CleanCopy, spec: RunSpec, results: Results, anomaly: Anomaly) -> IssueFacts:
     """Return the facts for a bug report that is about this anomaly of the copied run."""
     folder = copy.folder
     described = read_if_sound(folder.spec, _Described) or _Described()
@@ -45,6 +56,7 @@ def issue_facts(copy: CleanCopy, results: Results, anomaly: Anomaly) -> IssueFac
     commits = {f"commit of {role}": listed(hashes) for role, hashes in servers.git_hashes.items() if hashes}
     machine = servers.machine or {"servers": "not recorded"}
     counts = [f"{each.checker}: {anomaly_counts(each.counts)}" for each in results.verdicts if each.counts]
+    has_scenario = spec.faults is not None and SCENARIO in copy.names
     return IssueFacts(
         versions=named_lines(header | commits),
         machine=named_lines(machine | {"clients": described.versions.get("platform", "not recorded")}),
@@ -55,7 +67,20 @@ def issue_facts(copy: CleanCopy, results: Results, anomaly: Anomaly) -> IssueFac
         verdict=[_RULE_ONLY] if anomaly.rule else [headline(results), *counts, anomaly.explanation],
         broken=results.broken_rules(),
         hides_cluster=copy.hides_cluster,
+        title=_title(results, anomaly),
+        known=known_sentences([anomaly, *results.anomalies(), *results.only_reported()]),
+        notes=run_notes(spec),
+        scenario=folder.scenario.read_text(encoding="utf-8") if has_scenario else "",
     )
+
+
+def _title(results: Results, anomaly: Anomaly) -> str:
+    """Return a title for the issue: the anomaly, the workload, and the kinds of the faults at that time."""
+    if anomaly.rule:
+        return f"The messages between stores break the rule {anomaly.rule}"
+    kinds = list(dict.fromkeys(each.kind for each in anomaly.faults or ()))
+    faults = f" under {'the faults' if kinds[1:] else 'the fault'} {listed(kinds)}" if 0 < len(kinds) <= _KINDS else ""
+    return f"{describe_anomaly(anomaly.name)[0]} in the workload {results.workload}{faults}"
 
 
 def named_lines(facts: dict[str, str]) -> list[str]:
@@ -80,4 +105,5 @@ def expectation(results: Results, anomaly: Anomaly) -> list[str]:
         return [rule_sentence(broken)]
     heading, meaning = describe_anomaly(anomaly.name)
     model = [f"The history satisfies {results.claim}."] if results.claim in anomaly.rules_out else []
-    return [*model, f'No anomaly "{lower_first(heading)}".', *([f"Its definition: {meaning}"] if meaning else [])]
+    promise = PROMISES.get(anomaly.name) or f"The following never happens: {meaning or heading}"
+    return [promise, *model]

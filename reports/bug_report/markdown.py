@@ -13,16 +13,20 @@ from typing import Final, NamedTuple
 
 from quorumquake.harness.core.rules import BrokenRule
 from quorumquake.harness.core.text import count, instant, printable
+from quorumquake.harness.outcomes.real_shrink import ShrinkResult
 from quorumquake.reports.bug_report.archive import ARCHIVE, PackedRun
+from quorumquake.reports.bug_report.steps import HARNESS
 from quorumquake.reports.bug_report.trackers import TIKV_HEADINGS, Headings, Topic
-from quorumquake.reports.real_shrink import ShrinkResult, failure_rate_words, variant_words
+from quorumquake.reports.real_shrink import failure_rate_words, variant_words
 from quorumquake.reports.rules import message_lines, rule_heading
 from quorumquake.reports.story.model import Step, Story, VersionTable
 
 ISSUE_BYTES: Final = 65_536  # GitHub counts characters, of which there are no more
 _SMALL: Final = 2_000  # bytes of a block
-_MEDIUM: Final = 4_500
-_LARGE: Final = 9_000
+_MEDIUM: Final = 4_000
+_LARGE: Final = 7_000
+_WITHOUT_STORY: Final = 9_000
+_TITLE: Final = 120  # characters
 _LINE: Final = 1_200  # characters
 _WIDTH: Final = 110  # of sentences, because GitHub does not wrap a block
 _FENCE: Final = "````"
@@ -40,6 +44,10 @@ class IssueFacts(NamedTuple):
         hides_cluster: whether the details of a user's cluster were removed.
         program: the steps of the program, if the report is about one of ``fuzz``.
         broken: the broken rules of the run.
+        title: a title for the issue.
+        known: a sentence on each known bug that the finding matches or resembles.
+        notes: paragraphs of Markdown for the steps. They must contain no text from the run.
+        scenario: the text of the scenario, if the command needs one.
     """
 
     versions: list[str]
@@ -52,6 +60,15 @@ class IssueFacts(NamedTuple):
     hides_cluster: bool
     program: Sequence[str] = ()
     broken: Sequence[BrokenRule] = ()
+    title: str = ""
+    known: Sequence[str] = ()
+    notes: Sequence[str] = ()
+    scenario: str = ""
+
+    @property
+    def short_title(self) -> str:
+        """The title as one line of limited length."""
+        return printable(self.title, _TITLE)
 
 
 def issue_text(
@@ -71,11 +88,13 @@ def issue_text(
         "happened": [
             _fenced(_wrapped(facts.verdict)),
             *(_story_parts(story) if story else ()),
-            _rules_part(facts.broken, _SMALL if story else _LARGE),
+            _rules_part(facts.broken, _SMALL if story else _WITHOUT_STORY),
         ],
     }
     parts = [
         "## Bug Report",
+        _fenced([facts.short_title]) if facts.title else "",
+        _titled("Related known bugs", _wrapped(facts.known), _SMALL * 3 // 4),
         *(part for topic, title in headings for part in (title and f"### {title}", *sections[topic])),
         "### Attachment",
         f"`{ARCHIVE}` has these files in the folder `run`:",
@@ -87,21 +106,31 @@ def issue_text(
 
 
 def _reproduction(facts: IssueFacts) -> list[str]:
-    parts = [
-        "The harness quorumquake found this. Its command repeats the faults, but not the timing, so a run may pass.",
-        _fenced([facts.command]),
-    ]
+    command = _fenced([f"unzip {ARCHIVE} && cd run", facts.command])
+    parts = [HARNESS, "These commands repeat the faults, but not the timing, so a run may pass.", command]
     if facts.program:
         parts = [
-            "In this program, the steps with ! show it. The archive has it as `main.go`, which needs only client-go.",
-            _fenced(facts.program, _LARGE),
-            "The harness quorumquake found it, and repeats it by this command:",
-            _fenced([facts.command]),
+            "In this program, the steps with ! show it. The archive has it as `main.go`, which needs nothing of ours.",
+            _fenced(facts.program, _WITHOUT_STORY),
+            HARNESS,
+            "These commands repeat the program:",
+            command,
         ]
     if shrunk := facts.shrunk:
         kept = variant_words(shrunk.best.kinds, shrunk.best.changes)
         parts += [f"{failure_rate_words(shrunk.best)} It is in the archive.", _fenced([f"# {kept}", shrunk.repeat])]
-    return [*parts, _folded("Settings that replace the defaults", facts.settings, _MEDIUM)]
+    settings = _folded("Settings that replace the defaults", facts.settings, _MEDIUM)
+    return [*parts, *facts.notes, _short_scenario(facts), settings]
+
+
+def _short_scenario(facts: IssueFacts) -> str:
+    """Return the shrunk scenario, or else that of the command, if a block has room for all of it."""
+    scenarios = {"The shrunk scenario": facts.shrunk.scenario if facts.shrunk else "", "The scenario": facts.scenario}
+    for title, text in scenarios.items():
+        lines = text.splitlines()
+        if lines and len(text.encode()) < _SMALL and max(map(len, lines)) < _LINE:
+            return _titled(title, lines)
+    return ""
 
 
 def _rules_part(broken: Sequence[BrokenRule], room: int) -> str:

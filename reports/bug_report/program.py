@@ -9,15 +9,19 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.store.programs import CRASH, STUCK
+from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import CERTIFICATES, RUN
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.reports.bug_report.facts import Servers, expectation, named_lines, setting_lines
+from quorumquake.reports.bug_report.known_bugs import known_sentences
 from quorumquake.reports.bug_report.markdown import IssueFacts
 from quorumquake.reports.bug_report.redaction import HIDDEN_CRASH, REMOVED, without_secrets
+from quorumquake.reports.bug_report.steps import program_notes
 from quorumquake.reports.bug_report.trackers import TIKV, Tracker, library_tracker, server_tracker
 from quorumquake.reports.fuzz import setting_of, step_table
-from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
+from quorumquake.reports.request_table import SAME
 from quorumquake.reports.wording import describe_anomaly
 
 _OF_ACCESS: Final = {f"--{name}": RUN[name].type.metavar for name in CERTIFICATES}
@@ -31,21 +35,37 @@ def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_clus
         servers = Servers()
     commits = {f"commit of {role}": listed(hashes) for role, hashes in servers.git_hashes.items() if hashes}
     versions = {"TiKV": listed(result.versions), "client-go": result.client or "not recorded", **commits}
-    name = finding.anomaly if finding else CRASH
+    if result.of_requests:
+        del versions["client-go"]
+    if result.against:
+        versions["TiKV of --against"] = listed(result.against_versions)
+    anomaly = program_anomaly(finding)
+    name = anomaly.name
     reasons = [finding.violation.explanation] if finding else result.loose_crashes()
     verdict = [describe_anomaly(name)[0], *([HIDDEN_CRASH] if hides_cluster and name == CRASH else reasons)]
     what = [f"{Path(finding.folder).name}/program.json"] if finding else ["--seed", str(result.seed)]
+    caller = "single requests" if result.of_requests else "client-go"
     return IssueFacts(
         versions=named_lines(versions),
         machine=named_lines(servers.machine or {"servers": "not recorded"}),
         command=shlex.join(["quorumquake", "fuzz", *what, *_public_options(result.cluster_options)]),
         settings=[] if hides_cluster else without_secrets(setting_lines(servers)),
         shrunk=None,
-        expected=expectation(Results(), Anomaly(name, [], "")),
+        expected=expectation(Results(), anomaly),
         verdict=without_secrets([*verdict, *([f"It showed {finding.frequency}."] if finding else [])]),
         hides_cluster=hides_cluster,
         program=_program_lines(finding, hides_cluster=hides_cluster) if finding else [],
+        title=f"{describe_anomaly(name)[0]} in {'a short program' if finding else 'random programs'} of {caller}",
+        known=known_sentences([anomaly]),
+        notes=program_notes(result.cluster_options, is_own_cluster=not parse_cluster(result.cluster).new_servers),
     )
+
+
+def program_anomaly(finding: FuzzFinding | None) -> Anomaly:
+    """Return the name and the known bug of a finding as an anomaly; a crash if the finding is None."""
+    if finding is None:
+        return Anomaly(CRASH, [], "")
+    return Anomaly(finding.anomaly, [], "", recognition=finding.recognised or msgspec.UNSET)
 
 
 def _public_options(words: list[str]) -> list[str]:
@@ -59,9 +79,16 @@ def _program_lines(finding: FuzzFinding, *, hides_cluster: bool) -> list[str]:
         outcomes = tuple(msgspec.structs.replace(each, error=each.error and REMOVED) for each in finding.trace.outcomes)
         finding = msgspec.structs.replace(finding, trace=msgspec.structs.replace(finding.trace, outcomes=outcomes))
     table = step_table(finding)
+    if finding.trace.program.requests:
+        return without_secrets([setting_of(finding), *(line for row in table for line in _request_lines(*row))])
     who, call = (max(len(row[column]) for row in table) for column in (1, 2))
     rows = [f"{row[0]:>3} {row[1]:<{who}} {row[2]:<{call}}  {row[3]}".rstrip() for row in table]
     return without_secrets([setting_of(finding), *rows])
+
+
+def _request_lines(label: str, who: str, request: str, answer: str, other: str = SAME) -> list[str]:
+    lines = [f"{label:>3} {who:<6} {request}", f"{'':10} -> {answer}" if answer else ""]
+    return [line for line in (*lines, f"{'':10} -> with --against: {other}" * (other not in (SAME, ""))) if line]
 
 
 def program_tracker(result: FuzzResult, finding: FuzzFinding | None) -> Tracker:
@@ -70,4 +97,4 @@ def program_tracker(result: FuzzResult, finding: FuzzFinding | None) -> Tracker:
         return server_tracker(result.crashes[0].partition(" ")[0], {}) if result.crashes else TIKV
     if finding.violation.by_library:
         return library_tracker("client-go")
-    return TIKV._replace(doubt="client-go") if finding.anomaly == STUCK else TIKV
+    return TIKV._replace(doubt="client-go") if finding.anomaly == STUCK and not result.of_requests else TIKV

@@ -15,6 +15,7 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.checkers.incidents.raft_scope import raft_scope
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import instant, printable
 from quorumquake.harness.core.time import SECOND
@@ -22,7 +23,6 @@ from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.request_notes import afterwards_in, fault_phrase, note_phrase, request_notes
 from quorumquake.harness.history.request_trace import RequestTrace, timestamps_of
 from quorumquake.harness.history.traced_request import READ_TYPES, Route, TracedRequest
-from quorumquake.reports.raft_scope import raft_scope
 
 _LISTED: Final = 12  # faults of one operation's requests
 _TEXT: Final = 200  # characters

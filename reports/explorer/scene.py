@@ -8,8 +8,11 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from quorumquake.checkers.arrays import f_code
+from quorumquake.checkers.incidents.raft_scope import raft_scope
 from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.op import READBACK
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.core.verdict import Results
@@ -21,7 +24,6 @@ from quorumquake.reports import wording
 from quorumquake.reports.explorer.lives import describe, identity
 from quorumquake.reports.fault_wording import plan_words
 from quorumquake.reports.leaders import leader_terms
-from quorumquake.reports.raft_scope import raft_scope
 from quorumquake.reports.statistics import begin_of_epoch
 from quorumquake.reports.story.model import Story
 
@@ -63,6 +65,9 @@ class Scene:
         nemesis = [op if self.timed else op.replace(time=op.index) for op in history.nemesis_ops()]
         self.faults = read_faults(nemesis, self.end + self.origin)
         self.notes: list[str] = []
+        if readbacks := int((history.f[find_invocations(history)] == f_code(history, READBACK)).sum()):
+            extra = count(readbacks, "operation")
+            self.notes.append(f"The timeline's count includes {extra} for reading commits back; the totals do not.")
         self._incidents = [(each, self._find(each.ops[:_OPS])) for each in results.incidents[:_INCIDENTS]]
         anomalies = results.anomalies()
         leading = [number for each in results.incidents for number in each.proof[:1] if 0 <= number < len(anomalies)]
@@ -122,7 +127,7 @@ class Scene:
                 "kind": printable(fault.kind, _NAME),
                 "begin": fault.start_ns - self.origin,
                 "end": fault.end_ns - self.origin,
-                "lasting": fault.lasting or fault.kind == UPGRADE,
+                "lasting": fault.has_duration or fault.kind == UPGRADE,
                 "failed": fault.error is not None,
                 "nodes": [printable(node, _NAME) for node in fault.targets[:_TARGETS]],
                 "remark": printable(self._remark(fault), 160),

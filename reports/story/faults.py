@@ -40,7 +40,8 @@ def split_faults(
         hits_stores = not aimed_at or kind_row(fault.kind).hits_whole_store
         described = StoryFault(fault.kind, fault_sentence(fault))
         if own := [region for region in aimed_at if region in regions]:
-            of_regions.append(StoryFault(fault.kind, f"{described.sentence.removesuffix('.')} (region {own[0]})."))
+            where = "" if f" of region {own[0]} " in described.sentence else f" (region {own[0]})"
+            of_regions.append(StoryFault(fault.kind, f"{described.sentence.removesuffix('.')}{where}."))
         elif hits_stores and any(target in stores for target in fault.targets):
             of_stores.append(described)
         else:

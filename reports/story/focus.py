@@ -10,6 +10,7 @@ from typing import Final
 import numpy as np
 
 from quorumquake.checkers.incidents.bank import is_bank, read_bank
+from quorumquake.checkers.incidents.gist import gist_sentence
 from quorumquake.checkers.incidents.sources import calls_at, read_versions
 from quorumquake.checkers.incidents.versions import Key, TracedTxn, TracedVersions, ancestors
 from quorumquake.checkers.store.cold_keys import CHANGED, steps_of
@@ -20,7 +21,6 @@ from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.reports.operations import views
 from quorumquake.reports.story.model import StoryTxn
-from quorumquake.reports.wording import describe_anomaly
 
 _TRANSACTIONS: Final = 4  # of one story
 _CONTEXT: Final = 600  # entries before each of them, in which the writers of its versions are searched
@@ -54,7 +54,7 @@ def find_focus(anomaly: Anomaly, results: Results, history: History) -> Focus:
     if anomaly.name == CHANGED:
         return _cold_key_focus(anomaly, history)
     own = upper_first(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
-    general = describe_anomaly(anomaly.name)[1] if anomaly.cycle or len(own) > _EXPLANATION else own
+    general = gist_sentence(anomaly) if anomaly.cycle or len(own) > _EXPLANATION else own
     positions = [op.position for op in views(history, anomaly.ops[:_TRANSACTIONS]).values()]
     if not positions:
         return Focus(general)
@@ -140,7 +140,8 @@ def _key_name(history: History, key: Key) -> str:
 
 def _story_txn(history: History, txn: TracedTxn, role: str = "") -> StoryTxn:
     [op] = views(history, [history.number(txn.begin)]).values()
-    return StoryTxn(op.index, op.label, op.title, role, op.outcome, op.begin_ns, op.end_ns, txn.start_ts, txn.commit_ts)
+    title = ", ".join([op.title, *(fact for fact in op.facts if fact.startswith("returned "))])
+    return StoryTxn(op.index, op.label, title, role, op.outcome, op.begin_ns, op.end_ns, txn.start_ts, txn.commit_ts)
 
 
 def _cold_key_focus(anomaly: Anomaly, history: History) -> Focus:

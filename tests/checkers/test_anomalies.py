@@ -15,8 +15,8 @@ PACKAGES = ("harness", "workloads", "nemesis", "checkers", "cluster", "examples"
 
 # Other terms with a hyphen in ``checkers/``. A new one belongs here, a new anomaly into the table.
 TERMS = {"batch-get", "client-go", "client-kill", "insufficient-funds", "lock-timeout", "old-snapshot", "one-phase",
-         "one-phase-put", "own-order", "resolved-ts", "reverse-scan", "safe-ts", "safe-ts-get", "tikv-client",
-         "two-phase"}  # fmt: skip
+         "one-phase-put", "own-order", "resolved-ts", "reverse-scan", "safe-point", "safe-ts", "safe-ts-get",
+         "tikv-client", "two-phase"}  # fmt: skip
 # These report no anomaly themselves. Their names are those of rules, and of shipped findings and steps.
 OTHER_NAMES = (
     "checkers/library/breach_rules.py",

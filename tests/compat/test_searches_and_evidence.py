@@ -16,8 +16,8 @@ from quorumquake.harness.core.steps import Program
 from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.reports.fuzz import render_fuzz
-from quorumquake.reports.fuzz_result import FuzzResult
 from tests.compat.conftest import call
 
 

@@ -8,13 +8,14 @@ from typing import Any
 import pytest
 
 from quorumquake.cluster.api import Evidence, Node
-from quorumquake.cluster.api.raft import RaftRule, RaftTally
+from quorumquake.cluster.api.raft import RaftRule
 from quorumquake.cluster.sim.faults import SimFaults
 from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import NodeClocks, SimNode
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.virtual_time import VirtualLoop
+from quorumquake.harness.history.raft_tally import RaftTally
 from quorumquake.nemesis.client import NemesisClient
 from quorumquake.nemesis.schedule import Schedule
 

@@ -8,7 +8,7 @@ import pytest
 from quorumquake.cluster.api import Evidence
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.run_folder import Journal, open_entries
-from quorumquake.nemesis.effects import Effect
+from quorumquake.nemesis.journal_healing import effects_in
 
 
 @pytest.fixture
@@ -96,7 +96,7 @@ def test_a_fault_is_in_the_journal_before_it_is_injected(cluster, tmp_path):
     cluster.run(nemesis.do("start-kill", id=1, on="one", nodes=["kv1"]))
     assert entries_at_kill == ["kill"]
     (entry,) = open_entries(path)
-    effects = msgspec.convert(entry.undo["effects"], list[Effect])
+    effects = effects_in(entry)
     assert [effect.resource for effect in effects] == [("process", "kv1")]
     cluster.run(nemesis.do("stop-kill", id=1))
     assert open_entries(path) == []

@@ -29,7 +29,7 @@ def test_power_loss_hits_all_nodes_and_those_that_have_just_started():
 
 
 def test_the_documented_command_cuts_the_power_of_pd_after_a_restart():
-    page = (Path(__file__).parents[2] / "docs" / "findings.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/findings/pd-manifest-lost.md").read_text()
     seed, limit_s = re.findall(r"--nemesis power-loss --seed (\d+) --time-limit (\d+)", page)[0]
     (plan,) = plans("power-loss", int(seed), int(limit_s))
     assert (plan["on"], plan["after_start_ms"]) == ("pd-leader", 8000)

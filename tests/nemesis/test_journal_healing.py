@@ -13,9 +13,11 @@ from quorumquake.cluster.api import Cut, Evidence
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import Journal, JournalEntry, open_entries
-from quorumquake.nemesis.effects import Dead, Joined, Paused, Severed, Shuffling, Skewed
+from quorumquake.nemesis.admin_faults import Shuffling
+from quorumquake.nemesis.effects import Dead, Paused, Severed, Skewed
 from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.journal_healing import heal_from_journal
+from quorumquake.nemesis.membership_faults import Joined
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import draw_schedule
 from quorumquake.nemesis.situation import Topology

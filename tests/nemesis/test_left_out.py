@@ -88,7 +88,7 @@ def test_the_verdict_names_what_was_left_out_and_the_stored_run_repeats_the_rest
     assert left_out
     assert sorted([*left_out, *plan.spec.nemesis]) == sorted(whole.nemesis)
     sentence = f"Faults left out for lack of time: {', '.join(left_out)}."
-    checked = quorumquake("check", folder.path)
+    checked = quorumquake("check", folder.path, "--details")
     assert checked.returncode == 0
     assert sentence in " ".join(checked.stdout.split())
     assert sentence in folder.report.read_text()

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 
-import msgspec
 import pytest
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import Journal, open_entries
 from quorumquake.nemesis.effects import Dead, Effect, Paused
+from quorumquake.nemesis.effects.base import reconcile
+from quorumquake.nemesis.journal_healing import effects_in
 from quorumquake.nemesis.membership_faults import NODE_S, STABLE_S, RollingRestart
-from quorumquake.nemesis.reconcile import reconcile
 from quorumquake.nemesis.situation import Topology
 
 NODES = ["kv2", "pd1", "kv1"]
@@ -80,7 +80,7 @@ def test_the_journal_names_the_node_that_is_down(docker_like, tmp_path):
 
     def look():
         (entry,) = open_entries(path)
-        named.append(msgspec.convert(entry.undo["effects"], list[Effect]))
+        named.append(effects_in(entry))
 
     docker_like.servers["pd1"].on_kill = look
     docker_like.run(client.do("rolling-restart", **ROLL))
@@ -220,9 +220,10 @@ def test_only_running_processes_are_stopped(docker_like):
     ],
 )
 def test_only_a_running_process_gets_sigterm(docker_like, before, after, graceful):
-    docker_like.run(reconcile(docker_like.faults, ("process", "kv1"), [], before))
+    if before:
+        docker_like.run(reconcile(docker_like.faults, [], before))
     docker_like.faults.stopped.clear()
-    docker_like.run(reconcile(docker_like.faults, ("process", "kv1"), before, after))
+    docker_like.run(reconcile(docker_like.faults, before, after))
     assert docker_like.faults.stopped == (["kv1"] if graceful else [])
     assert docker_like.state("kv1") == "dead"
 

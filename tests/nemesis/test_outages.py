@@ -5,8 +5,8 @@ import dataclasses
 
 import pytest
 
+from quorumquake.checkers.run import server_exits
 from quorumquake.checkers.run.coverage import Coverage, Shown
-from quorumquake.checkers.run.server_exits import DiskExits
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import COLLECT
@@ -145,7 +145,7 @@ def injected(kind):
 )
 def test_an_outage_of_its_disk_excuses_a_silent_exit(kind, node, cause, is_excused):
     ended = ServerExit(50 * SECOND, node, 1, cause, [])
-    assert DiskExits([injected(kind)], [ended]).excuses(ended) == is_excused
+    assert server_exits.is_excused(ended, [injected(kind)]) == is_excused
 
 
 @pytest.mark.parametrize(("kind", "valid"), [("outage-disk-slow", True), ("disk-slow", "unknown")])

@@ -8,17 +8,17 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.api import BEGINS_THERE, Evidence
-from quorumquake.cluster.api.raft import MESSAGE_NAMES, RaftSighting, RaftTally, RegionMembers
+from quorumquake.cluster.api.raft import MESSAGE_NAMES, RegionMembers
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.history.faults import NO_EFFECT
+from quorumquake.harness.history.raft_tally import RaftSighting, RaftTally
 from quorumquake.harness.history.run_folder import Journal, open_entries
 from quorumquake.harness.system.go_program import CLIENT
 from quorumquake.nemesis import churn, raft_triggers
-from quorumquake.nemesis.effects import label
-from quorumquake.nemesis.reconcile import reconcile
+from quorumquake.nemesis.effects.base import reconcile
 from quorumquake.nemesis.registry import FAULTS, NEMESES
 from quorumquake.nemesis.schedule import Schedule, draw_schedule, thinned
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
@@ -63,7 +63,7 @@ class Stage:
 
     @contextlib.asynccontextmanager
     async def under(self, effects):
-        self.steps += map(label, effects)
+        self.steps += [effect.label for effect in effects]
         yield Evidence(self.strikes)
         self.steps.append("undo")
 
@@ -198,7 +198,7 @@ def test_roles_become_stores_and_a_rule_without_a_message_does_not_count():
     plan = plan_of("raft-messages", links=["leader > second-follower", "*>follower"])
     (effect,) = FAULTS["raft-messages"].resolve(plan, stage.situation).effects
     assert (effect.rule.region, effect.rule.links) == (7, (("kv2", "kv3"), ("*", "kv1")))
-    assert NO_EFFECT in asyncio.run(reconcile(stage, effect.resource, [effect], [])).measured
+    assert NO_EFFECT in asyncio.run(reconcile(stage, [effect], [])).measured
 
 
 @pytest.mark.parametrize("fault", NEMESES["raft"].faults, ids=lambda fault: fault.kind)

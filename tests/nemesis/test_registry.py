@@ -17,10 +17,12 @@ from quorumquake.cluster.api import (
     RELAY_RAFT,
     REPLACE_NODES,
     Capability,
-    CombinedFaults,
 )
+from quorumquake.cluster.assumed_docker import AssumedDockerCluster
 from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.nemesis.registry import FAULTS, NEMESES, beyond_assumptions, expand, select
@@ -120,9 +122,11 @@ def test_a_nemesis_requested_by_name_must_be_available():
         select(["kill"], {})
 
 
-def test_every_kind_belongs_to_one_nemesis_and_needs_existing_methods():
+def test_every_kind_belongs_to_one_nemesis_and_needs_only_what_a_cluster_can_offer():
     assert sorted(kind for nemesis in NEMESES.values() for kind in nemesis.kinds) == sorted(FAULTS)
-    assert all(hasattr(CombinedFaults, method) for method in METHODS)
+    servers = DockerOptions(pd=3, kv=3, pd_image="pd", kv_image="kv", version="v8.5.4", subnet="198.18.0.0/24")
+    offered = AssumedDockerCluster(servers, CLIENT_GO, ()).capabilities()
+    assert {need for fault in FAULTS.values() for need in fault.needs} <= {*offered, *OF_CLIENTS}
 
 
 def test_only_steps_of_monotonic_clocks_and_lost_synced_writes_exceed_the_assumptions():

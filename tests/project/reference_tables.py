@@ -9,6 +9,7 @@ import re
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
+from typing import get_args
 
 import click
 
@@ -24,7 +25,7 @@ from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.option_table import Group
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.known import link_label
-from quorumquake.harness.core.shipped import ShippedFinding, shipped_findings
+from quorumquake.harness.core.shipped import Component, Harm, ShippedFinding, shipped_findings
 from quorumquake.nemesis.registry import CONNECTION_CUT, NEMESES
 from quorumquake.workloads.parts.registry import WORKLOADS, summary
 
@@ -214,17 +215,24 @@ def under_only_new(finding: ShippedFinding) -> str:
     return "; ".join([*words, *filter(None, [finding.not_drawn])])
 
 
+# Released versions of docs/findings.md had these headings too. Each anchor leads to the row of this finding.
+FORMER_ANCHORS = {
+    "pd-without-leader": "seen-once-pd-without-a-leader-after-a-rolling-restart",
+    "unlisted-check": "found-by-fuzz",
+    "rust-skips-keys": "client-rust",
+}
+
+
 def findings() -> str:
+    seen = [each for each in shipped_findings().values() if each.seen]
+    seen.sort(key=lambda each: (get_args(Component).index(each.component), get_args(Harm).index(each.harm)))
     rows = []
-    for each in filter(lambda each: each.seen, shipped_findings().values()):
+    for each in seen:
+        anchors = "".join(f'<a id="{name}"></a>' for name in (each.section, FORMER_ANCHORS.get(each.id)) if name)
+        title = f"{anchors}[{each.title}](findings/{each.id}.md)"
         versions = each.versions + (f"; fixed in {', '.join(each.fixed_in)}" if each.fixed_in else "")
-        title = f"[{each.title}](#{each.section})"
-        rows.append(
-            (title, each.component, versions, each.read, each.command, report_links(each), under_only_new(each))
-        )
-    return table(
-        ("bug", "component", "seen on", "cause also read in", "command", "upstream report", "`--only-new`"), rows
-    )
+        rows.append((each.component, title, each.harm, versions, report_links(each), under_only_new(each)))
+    return table(("owner", "finding", "harm", "seen on", "upstream report", "`--only-new`"), rows)
 
 
 def unseen_findings() -> str:

@@ -25,6 +25,7 @@ SMALL = {
     "bench_registers": ["200:5:4"],
     "bench_rules": ["2000"],
     "bench_simulation": ["--run", "all faults, 75 op/s", "--time-limit", "2", "1"],
+    "bench_start": ["1"],
     "bench_streaming": ["500"],
     "bench_transactions": ["200"],
 }

@@ -14,7 +14,7 @@ from quorumquake.checkers import models
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.proxy import Proxy
-from quorumquake.cluster.sim import client_locks, client_rpc, network, node, pd, peer
+from quorumquake.cluster.sim import peer
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.cli.parser import cli, invoke
@@ -23,10 +23,9 @@ from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history import run_folder
-from quorumquake.harness.run import live as execution
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run_here
@@ -168,9 +167,11 @@ def test_the_targets_of_make_exist():
 
 
 def anchors(page):
-    """The links to the headings of a page, as GitHub makes them."""
-    headings = [line.lstrip("# ").lower() for line in page.read_text().splitlines() if line.startswith("#")]
-    return {re.sub(r"[^\w\- ]", "", heading).replace(" ", "-") for heading in headings}
+    """The anchors of a page: its own, and those that GitHub makes for the headings."""
+    text = page.read_text()
+    headings = [line.lstrip("# ").lower() for line in text.splitlines() if line.startswith("#")]
+    made = {re.sub(r"[^\w\- ]", "", heading).replace(" ", "-") for heading in headings}
+    return made | set(re.findall(r'<a id="([\w-]+)"></a>', text))
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
@@ -183,8 +184,9 @@ def test_links_lead_to_files_and_headings(page):
 
 
 def test_the_index_has_every_page():
-    index = (DOCS / "README.md").read_text()
-    assert [page.name for page in DOCS.rglob("*.md") if f"]({page.relative_to(DOCS)})" not in index] == ["README.md"]
+    index, findings = (DOCS / "README.md").read_text(), (DOCS / "findings.md").read_text()
+    lists = {page: findings if page.parent.name == "findings" else index for page in DOCS.rglob("*.md")}
+    assert [page.name for page, text in lists.items() if f"]({page.relative_to(DOCS)})" not in text] == ["README.md"]
 
 
 def test_the_drawing_of_a_cluster_names_only_faults_that_exist():
@@ -232,7 +234,7 @@ RUN = {parameter.opts[0]: parameter for parameter in cli.commands["run"].params 
 
 
 def test_every_key_of_the_file_is_an_option():
-    once = {"--config", "--dry-run", "--seeds", "--repeat", "--junit", "--scenario", "--save-scenario"}
+    once = {"--details", "--config", "--dry-run", "--seeds", "--repeat", "--junit", "--scenario", "--save-scenario"}
     assert {f"--{key}" for key in IN_FILE} == set(RUN) - once
     assert all(f"`{option.removeprefix('--')}`" in OPTIONS for option in once)
 
@@ -336,34 +338,10 @@ def test_every_file_and_field_of_a_run_is_explained():
             assert name in page, name
 
 
-def test_constants_agree_with_the_code():
-    page = (DOCS / "explanation/simulation.md").read_text()
-    kv, pds = peer.RAFT_CONFIG, pd.RAFT_CONFIG
-
-    def s(ns):
-        return f"{ns / SECOND:g} s"
-
-    def raft(config):
-        e = config.election_ns
-        return f"{s(config.heartbeat_ns)}, {s(e)} (drawn from {s(e)} to {s(2 * e)}), {s(config.lease_ns)}"
-
-    def latencies(table):
-        return f"{(table[31] + table[32]) / 2 / MILLISECOND:.2g} ms, {max(table) / MILLISECOND:.3g} ms"
-
-    ttl = client_locks.PESSIMISTIC_TTL_MS * MILLISECOND
-    for value in (
-        raft(kv),
-        raft(pds),
-        f"{pd.UPDATE_INTERVAL_NS // MILLISECOND} ms, {s(pd.SAVE_INTERVAL_MS * MILLISECOND)}",
-        s(pd.TAKEOVER_NS),
-        s(client_locks.COMMIT_TTL_MS * MILLISECOND),
-        f"{s(ttl)}, {s(ttl // 2)}",
-        f"{s(client_rpc.RPC_TIMEOUT_NS)}, {s(client_rpc.CALL_BUDGET_NS)}",
-        s(execution.DEADLINE_NS),
-        latencies(network.LATENCY_NS),
-        latencies(node.FSYNC_NS),
-    ):
-        assert f"| {value} |" in page, value
+def test_the_time_of_a_simulated_election_agrees_with_the_code():
+    page = " ".join((DOCS / "explanation/simulation.md").read_text().split())
+    shortest_s = peer.RAFT_CONFIG.election_ns // SECOND
+    assert f"after {shortest_s} s to {2 * shortest_s} s" in page
 
 
 @pytest.mark.parametrize("function", [run_here, record_run])

@@ -5,13 +5,27 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-PLAIN_WORDS = {"", "cluster", "page", "passed", "report", "result", "stderr", "time", "warning"}
+ADD_A_LINE = {"entry", "verbatim", "notice", "fact", "incident", "optional"}
+PLAIN_WORDS = {
+    "",
+    "cluster",
+    "error",
+    "note",
+    "page",
+    "passed",
+    "report",
+    "result",
+    "stderr",
+    "tested",
+    "time",
+    "warning",
+}
 
 
 def labels_in(source):
-    """The texts that ``source`` passes to ``Page.entry`` and ``Page.verbatim`` as the name of a line."""
+    """The texts that ``source`` passes to a method of ``Page`` or ``FirstScreen`` as the name of a line."""
     for call in ast.walk(ast.parse(source)):
-        if isinstance(call, ast.Call) and getattr(call.func, "attr", "") in {"entry", "verbatim"} and call.args:
+        if isinstance(call, ast.Call) and getattr(call.func, "attr", "") in ADD_A_LINE and call.args:
             name = call.args[0]
             choices = (name.body, name.orelse) if isinstance(name, ast.IfExp) else (name,)
             yield from (each.value.strip() for each in choices if isinstance(each, ast.Constant))

@@ -59,7 +59,7 @@ def test_the_wheel_has_the_shipped_findings(wheel):
 def test_the_wheel_has_what_the_go_programs_are_built_of(wheel):
     names = zipfile.ZipFile(wheel).namelist()
     assert "quorumquake/cluster/tikv/clients/client_go/program/main.go" in names
-    assert "quorumquake/harness/history/importers/go_reader/go.mod" in names
+    assert "quorumquake/harness/history/go_reader/go.mod" in names
     for program in PROGRAMS:
         for source in program.sources.resolve().rglob("*.*"):
             assert f"quorumquake/{source.relative_to(ROOT)}" in names

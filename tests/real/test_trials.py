@@ -14,6 +14,9 @@ from tests.support import tutorial
 
 RUNS = {name: trial for name, trial in TRIALS.items() if isinstance(trial, Run)}
 VALID, STALE, FALSE_FAILURE = "718083286", "2490996910", "632837192"  # seeds
+BUILD = re.compile(r" --(?:pd-image|kv-image|version) \S+")  # a trial gets these options from `make test-real`
+# The first command needs the stand-in. The second met its bug only once, with a seed that we do not know.
+WITHOUT_TRIAL = ("stale-command-false-failure", "feed-stale-old-value")
 
 
 def stored(seed):
@@ -22,16 +25,17 @@ def stored(seed):
 
 
 def commands_in(page):
-    lines = (line.partition("  #")[0].strip() for line in (ROOT / page).read_text().splitlines())
+    text = re.sub(r" \\\n +", " ", (ROOT / page).read_text())
+    lines = (line.partition("  #")[0].strip() for line in text.splitlines())
     return [line for line in lines if line.startswith("quorumquake run ") and "--cluster docker" in line]
 
 
 def test_the_trials_have_the_commands_of_the_readme_and_of_the_findings():
     assert [TRIALS["readme"].command] == commands_in("README.md")
-    findings = [each for each in commands_in("docs/findings.md") if "standin" not in each]
-    assert [
-        trial.command for trial in RUNS.values() if trial.is_finding and "--scenario" not in trial.command
-    ] == findings
+    pages = [page for page in ROOT.glob("docs/findings/*.md") if page.stem not in WITHOUT_TRIAL]
+    findings = [BUILD.sub("", command) for page in pages for command in commands_in(page)]
+    trials = [trial.command for trial in RUNS.values() if trial.is_finding and "--scenario" not in trial.command]
+    assert sorted(trials) == sorted(findings)
 
 
 def test_the_trials_have_the_commands_and_exit_codes_of_the_tutorial():

@@ -10,10 +10,10 @@ from markdown_it import MarkdownIt
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Region
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.outcomes.real_shrink import ShrinkResult, TriedVariant
 from quorumquake.reports.bug_report.archive import PackedRun, pack_run
 from quorumquake.reports.bug_report.markdown import ISSUE_BYTES, IssueFacts, issue_text
 from quorumquake.reports.bug_report.redaction import without_secrets
-from quorumquake.reports.real_shrink import ShrinkResult, TriedVariant
 from quorumquake.reports.story.model import (
     Crash,
     Step,
@@ -140,6 +140,7 @@ def test_hostile_text_of_any_length_stays_in_code_blocks_and_within_the_limit():
     story.touching = [StoryFault("", line) for line in lines]
     story.logs = [StoryLine(0, "", line) for line in lines]
     facts = IssueFacts(lines, lines, "".join(lines), lines, shrunk_to(lines, ""), lines, lines, hides_cluster=True)
+    facts = facts._replace(title="@x" + "𝄞" * 500, known=lines, scenario="@x scenario\n" * 160, notes=["note " * 100])
     names = [f"@x{number}" for number in range(500)]
     text = issue_text(facts, story, PackedRun(b"", dict.fromkeys(names, 1), names), {})
     assert 0.9 * ISSUE_BYTES < len(text.encode()) < ISSUE_BYTES

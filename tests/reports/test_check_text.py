@@ -8,7 +8,9 @@ from quorumquake.checkers.anomalies import rules_out
 from quorumquake.checkers.models import CAUSAL, EVENTUAL, LINEARIZABLE, OF_REGISTERS, SEQUENTIAL
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Anomaly, Reading, Results, Verdict
-from quorumquake.reports.many_runs import RunOutcome, junit, runs_text
+from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.reports.ci_output import junit
+from quorumquake.reports.many_runs import runs_text
 from quorumquake.reports.terminal import file_text
 from quorumquake.reports.wording import headline
 

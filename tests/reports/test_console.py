@@ -28,9 +28,9 @@ from quorumquake.reports.progress import LiveLine
 time = 0.0
 def now():
     global time
-    time += 0.01
+    time += 0.06
     return time
-with closing(LiveLine(60_000_000_000, now=now)) as line:
+with closing(LiveLine(60_000_000_000, now=now, details=True)) as line:
     line.say("recording <here>")
     for number in range(1000):
         if number % 600 == 0:
@@ -123,13 +123,13 @@ def test_a_dumb_terminal_gets_plain_lines() -> None:
     assert "1,000 operations  1,000 ok" in seen
 
 
-def test_a_pipe_gets_a_plain_line_every_few_seconds() -> None:
+def test_a_pipe_gets_a_plain_line_every_30_seconds() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=300, check=True)
     assert done.stdout == "data\n"
     lines = done.stderr.splitlines()
     assert "\x1b" not in done.stderr
     assert lines[0] == "recording <here>"
-    # About 20 seconds by the program's clock: a line every 5, and the last one.
+    # About 120 seconds by the program's clock: a line every 30, and the last one.
     assert 4 <= len(lines) - 1 <= 6
     assert re.fullmatch(r"[\d,]+ operations  [\d,]+ ok  0 fail  0 info  \|  kill  \|  \d+ s left", lines[1])
     assert "no fault" in lines[-1]
@@ -198,16 +198,16 @@ def test_a_hostile_fault_name_stays_on_its_line() -> None:
 
 def test_the_line_says_what_the_harness_does_before_the_first_operation() -> None:
     stream, clock = io.StringIO(), [0.0]
-    line = LiveLine(10 * SECOND, stream, now=lambda: clock[0])
+    line = LiveLine(10 * SECOND, stream, now=lambda: clock[0], details=True)
     line.step("creating the containers of 6 nodes")
     clock[0] = 4.0
     line.step("waiting for PD and 3 stores")
-    for clock[0] in (8.0, 12.0, 12.1):
+    for clock[0] in (8.0, 33.0, 34.0, 34.1):
         line.tick()
     assert stream.getvalue().splitlines() == [
         "creating the containers of 6 nodes ...",
         "waiting for PD and 3 stores ...",
-        "waiting for PD and 3 stores  8 s",
+        "waiting for PD and 3 stores  30 s",
     ]
     line.observe(Op(0, SECOND, 1, "invoke", "read"))
     assert line.line().plain.startswith("1 operations")
@@ -216,7 +216,7 @@ def test_the_line_says_what_the_harness_does_before_the_first_operation() -> Non
 
 def test_closing_twice_and_observing_afterwards_is_harmless() -> None:
     stream = io.StringIO()
-    line = LiveLine(SECOND, stream)
+    line = LiveLine(SECOND, stream, details=True)
     line.observe(Op(0, 0, 1, "invoke", "read"))
     line.close()
     line.close()
@@ -226,7 +226,7 @@ def test_closing_twice_and_observing_afterwards_is_harmless() -> None:
 
 def test_the_line_is_erased_after_an_error() -> None:
     stream = io.StringIO()
-    line = LiveLine(SECOND, stream)
+    line = LiveLine(SECOND, stream, details=True)
     line.observe(Op(0, 0, 1, "invoke", "read"))
     with pytest.raises(KeyboardInterrupt), closing(line):
         raise KeyboardInterrupt

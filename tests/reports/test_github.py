@@ -5,7 +5,8 @@ import re
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.reports.many_runs import RunOutcome, annotate_github
+from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.reports.ci_output import annotate_github
 
 CODES = [ExitCode.UNKNOWN, ExitCode.ENVIRONMENT, ExitCode.VALID, ExitCode.ANOMALY]
 

@@ -14,10 +14,14 @@ from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import escaped
 from quorumquake.harness.core.verdict import AcceptedAnomaly
+from quorumquake.harness.outcomes.selftest import PlantedBugRow
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports import plots
+from quorumquake.reports.ci_output import annotate_github, junit
 from quorumquake.reports.console import code_cell, say, show, table_row, text_cell
-from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github, junit, runs_text
-from quorumquake.reports.selftest import PlantedBugRow, write_table
+from quorumquake.reports.live_runs import LiveRuns
+from quorumquake.reports.many_runs import runs_text
+from quorumquake.reports.selftest import write_table
 from tests.support.properties import examples
 
 MARKUP = r"![a](https://a.example/i) **b** _c_ `d` <b>e</b> \| &amp; ~~f~~ [/bold] :smile: $x$ | end"
@@ -85,7 +89,7 @@ def test_junit(text):
 
 
 def test_the_line_of_a_run_has_no_markup_of_rich(capsys):
-    with LiveRuns(1) as live:
+    with LiveRuns(1, details=True) as live:
         live.end(MARKUP, outcomes_with(MARKUP)[MARKUP])
     assert capsys.readouterr().err == f"anomaly  {MARKUP}\n"
 

@@ -13,8 +13,9 @@ from quorumquake.harness.core.text import period
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan, Verdict
 from quorumquake.harness.history.faults import with_faults
 from quorumquake.harness.history.history import History
+from quorumquake.reports.results_json import results_json
 from quorumquake.reports.statistics import Overview, overview
-from quorumquake.reports.terminal import file_text, results_json, run_text
+from quorumquake.reports.terminal import file_text, run_text
 from tests.reports import made
 
 
@@ -57,8 +58,8 @@ def test_an_anomaly_is_named_with_each_edge_once(short_history: History, seen: O
     anomaly = made.cycle_of(short_history, 3, 40)
     other = Anomaly("wrong-total", anomaly.ops[:1], "It saw 790.")
     text = run_text(made.results(False, verdicts=made.verdicts(anomaly, other)), seen, report=Path("report.html"))
-    assert text.startswith("Anomaly found: stale read (G-single-realtime) (exit code 1)\n")
     flat = " ".join(text.split())
+    assert re.match(r"Anomaly found: stale read \(G-single-realtime\)\. .*\(exit code 1\)", flat)
     assert all(flat.count(edge.why) == 1 for edge in anomaly.cycle)
     assert "would have to come before itself" in flat
     assert f"1 wrong-total: {anomaly.ops[0]}" in flat
@@ -97,7 +98,11 @@ NOTE = "1 acknowledged commit is there in part or not at all"
     [
         ("unknown", "Client anomaly: half commits", f"{NOTE}. All other checks passed, but they cannot prove"),
         (True, "Valid, except for half commits", f"{NOTE}; --client-anomalies ignores this."),
-        (False, "Anomaly found: half commit", f"or all, is missing. {NOTE}."),
+        (
+            False,
+            "Anomaly found: half commit. T17 was acknowledged, and half of it is there",
+            f"or all, is missing. {NOTE}.",
+        ),
     ],
 )
 def test_half_commits_are_attributed_to_the_client(seen: Overview, valid, headline: str, reason: str) -> None:

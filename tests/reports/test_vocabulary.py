@@ -4,7 +4,8 @@ import pytest
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.models import ALL_MODELS
-from quorumquake.reports.wording import CLAIMS, describe_anomaly
+from quorumquake.reports.model_words import CLAIMS
+from quorumquake.reports.wording import describe_anomaly
 
 
 @pytest.mark.parametrize("name", ANOMALIES)

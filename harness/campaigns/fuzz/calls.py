@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from quorumquake.cluster.tikv.releases import CALLS_SINCE, has_call, is_older, release_name
+from quorumquake.cluster.tikv.releases import CALLS_SINCE, Release, has_call, is_older, release_name
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.steps import EDGES, ORDERS, SUBSCRIBE
 
@@ -23,15 +23,25 @@ def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[
     Raises:
         UsageError: a store is too old for a vouched kind.
     """
+    reasons = too_new(versions, CALLS_SINCE, vouched)
+    if not own_cluster:
+        reasons |= dict.fromkeys(_ONLY_OURS, "the cluster is not ours")
+        reasons["read-committed-follower"] = "the cluster is not ours, and tikv#20000 could harm it"
+    return reasons
+
+
+def too_new(versions: Sequence[str], calls: Mapping[str, Release], vouched: Collection[str]) -> dict[str, str]:
+    """Return those of the calls that a store of these versions may lack, each with the reason.
+
+    Raises:
+        UsageError: a store is too old for a vouched kind.
+    """
     reasons: dict[str, str] = {}
-    for kind, since in CALLS_SINCE.items():
-        lacking = [version for version in versions or [""] if not has_call(version, kind)]
+    for kind, since in calls.items():
+        lacking = [version for version in versions or [""] if not has_call(version, kind, calls)]
         if kind in vouched and (older := [version for version in lacking if is_older(version, since)]):
             raise UsageError(f"--with {kind} needs TiKV {release_name(since)} or newer, and a store has {older[0]}")
         if lacking and kind not in vouched:
             reason = f"a store has the version {lacking[0]}" if lacking[0] else "a version is unknown"
             reasons[kind] = reason if is_older(lacking[0], since) else f"{reason}; try --with if it is new enough"
-    if not own_cluster:
-        reasons |= dict.fromkeys(_ONLY_OURS, "the cluster is not ours")
-        reasons["read-committed-follower"] = "the cluster is not ours, and tikv#20000 could harm it"
     return reasons

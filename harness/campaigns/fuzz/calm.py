@@ -1,4 +1,4 @@
-"""Repeats the programs that have lost a lock, and proves that the servers were calm meanwhile."""
+"""Repeats the programs that have lost a lock, and proves calm: that no leader or region changed meanwhile."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _ATTEMPTS: Final = 2  # after a merge, the next program splits a region
 async def confirm_lost_locks(
     traces: Sequence[Trace | None], run: RunPrograms, cluster: ProbedCluster
 ) -> dict[int, Trace]:
-    """Run the suspects among these traces again, without orders to the servers; return the new traces by position.
+    """Repeat the programs that lost a lock, without their changes of regions; return the new traces by position.
 
     No fault may be in force. Without a proof of calm, a new trace can still show another violation.
     """
@@ -49,9 +49,9 @@ async def confirm_lost_locks(
 
 
 async def _reigns(probes: Probes) -> dict[int, tuple[int, tuple[int, int]]]:
-    """Return the term and the epoch of each region, as its leader has them; nothing if one is not known.
+    """Return the term and the epoch of each region, as its leader has them; nothing if any is unknown.
 
-    A new leader has a higher term, and so has one that restarts. A split, a merge or a move raises the epoch.
+    A new leader has a higher term, and so has a restarted leader. A split, a merge or a move raises the epoch.
     """
     answers = [await probes.routes(member) for member in await probes.members()]
     routes = next((each for each in answers if not isinstance(each, str)), [])

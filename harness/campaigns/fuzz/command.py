@@ -8,11 +8,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
-from quorumquake.cluster.tikv.releases import CALLS_SINCE
+from quorumquake.cluster.tikv.releases import CALLS_SINCE, REQUESTS_SINCE
 from quorumquake.harness.campaigns.batch import announce_notes, write_for_ci
 from quorumquake.harness.campaigns.fuzz.faults import require_fitting
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.program_file import program_notes, read_program
+from quorumquake.harness.campaigns.fuzz.request_session import RequestSession
 from quorumquake.harness.campaigns.fuzz.session import FuzzSession
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
 from quorumquake.harness.campaigns.tally import PROGRAMS, continued, followed, kind_of_search, reserved
@@ -23,16 +24,20 @@ from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.steps import KINDS, SUBSCRIBE
+from quorumquake.harness.core.request_steps import BASIC
+from quorumquake.harness.core.request_steps import KINDS as REQUEST_KINDS
+from quorumquake.harness.core.steps import KINDS, SUBSCRIBE, Program
 from quorumquake.harness.core.text import length
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.run.servers import fields_of_run, with_topology_read
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.fuzz import fuzz_text, outcomes_of
-from quorumquake.reports.fuzz_result import FuzzResult
 
 _OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values", SUBSCRIBE}
 _DEFAULTS: Final = {"cluster": "docker", "time-limit": 600.0, "concurrency": 6}
+_SMALLEST: Final = {"pd": 1, "kv": 1}  # replicas only slow single requests down
+_LANES: Final = {"concurrency": 16}  # of single requests: a few send, and the others can wait for PD meanwhile
 
 
 def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
@@ -44,15 +49,18 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
         junit_file: where to write the result as JUnit XML, if anywhere.
     """
     result = run_fuzz(file, typed)
-    write_for_ci(outcomes_of(result), junit_file)
-    show(as_json(result) if typed.get("format") == "json" else fuzz_text(result, can_resume=file is None).rstrip("\n"))
-    return ExitCode(result.exit_code)
+    code = write_for_ci(outcomes_of(result), junit_file, ExitCode(result.exit_code))
+    if typed.get("format") == "json":
+        show(as_json(result))
+    else:
+        show(fuzz_text(result, can_resume=file is None, details=typed.get("details", False)).rstrip("\n"))
+    return code
 
 
 def run_fuzz(
     file: Path | None, typed: Mapping[str, Any], accepted: Sequence[KnownAnomaly] = (), *, is_round: bool = False
 ) -> FuzzResult:
-    """Repeat the program in ``file``, or search if it is None, with the ``typed`` options; write the result's folder.
+    """Repeat the program in ``file``, or search without a file, with the ``typed`` options; write the result's folder.
 
     ``accepted`` stands in for the entries of ``--known`` on a machine that lacks the file. A round of ``explore``
     spends less time on shrinking.
@@ -68,14 +76,15 @@ def run_fuzz(
             stack.enter_context(reserved(folder))
             tally = _continued(folder, file, typed)
             typed = {**typed, **tally.given, "seed": tally.seed}
-        spec, options = _checked(typed)
         program = read_program(file) if file else None
+        typed = _with_kind(typed, program)
+        spec, options = _checked(typed)
         for note in program_notes(program) if program else ():
             say(f"{file}: {note}")
         tally = tally or _new_tally(spec, options, typed)
         known = read_known(Path(spec.known)) if spec.known else accepted
         policy = ShrinkPolicy(known, spec.only_new, tally.result.client_anomalies == "ignore", is_round)
-        session = FuzzSession(spec, options, tally, policy)
+        session = (RequestSession if options.requests else FuzzSession)(spec, options, tally, policy)
         if not folder:
             folder = RunFolder.create(Path(spec.out), "fuzz", f"seed{spec.seed}").path
             stack.enter_context(reserved(folder))
@@ -93,12 +102,30 @@ def _continued(folder: Path, file: Path | None, typed: Mapping[str, Any]) -> Fuz
     return continued(folder, FuzzTally, FIXED_IN_FUZZ, typed)
 
 
+def _with_kind(typed: Mapping[str, Any], program: Program | None) -> Mapping[str, Any]:
+    """Return the options with ``--requests`` if ``--against`` or the program implies it. Raises UsageError."""
+    asked = [name for name in ("against", "requests") if typed.get(name)]
+    if asked and program and not program.requests:
+        raise UsageError(f"this program calls client-go, so it does not go together with --{asked[0]}")
+    if typed.get("changes") and not typed.get("against"):
+        raise UsageError("--changes needs --against")
+    if not asked and not (program and program.requests):
+        return typed
+    if others := [name for name in ("nemesis", "extremes") if typed.get(name)]:
+        raise UsageError(f"--{others[0]} does not go together with single requests, which draw their own")
+    if not parse_cluster(typed.get("cluster", "docker")).new_servers:
+        raise UsageError("single requests run ahead of PD, so they need a new cluster: give --cluster docker")
+    return {**typed, "requests": True}
+
+
 def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
     """Return the options as the spec of the cluster and the options of ``fuzz`` itself. Raises UsageError."""
     options = FuzzOptions(**fields_of(FUZZ, typed))
-    require_names("kind of step", options.without, _OPTIONAL)
-    require_names("kind of step that depends on the version", options.vouched, CALLS_SINCE)
-    given = _DEFAULTS | {name: value for name, value in typed.items() if name in RUN or name in SERVERS}
+    optional, newer = (REQUEST_KINDS - BASIC, REQUESTS_SINCE) if options.requests else (_OPTIONAL, CALLS_SINCE)
+    require_names("kind of step", options.without, optional)
+    require_names("kind of step that depends on the version", options.vouched, newer)
+    defaults = _DEFAULTS | (_LANES | ({} if typed.get("topology") else _SMALLEST) if options.requests else {})
+    given: dict[str, Any] = defaults | {name: value for name, value in typed.items() if name in RUN or name in SERVERS}
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
     nemeses = tuple(typed.get("nemesis", ()))
@@ -115,6 +142,7 @@ def _new_tally(spec: RunSpec, options: FuzzOptions, typed: Mapping[str, Any]) ->
     result = FuzzResult(
         spec.cluster, spec.seed, "", spec.client_anomalies, [], broken_rules=spec.broken_rules or "report"
     )
+    result.of_requests, result.against, result.changes = options.requests, options.against, options.changes
     result.left_out = dict.fromkeys(options.without, "--without")
     given = {name: value for name, value in typed.items() if name in FIXED_IN_FUZZ}
     return FuzzTally(spec.seed, None, {"cluster": _DEFAULTS["cluster"], **given}, result=result)
@@ -123,5 +151,6 @@ def _new_tally(spec: RunSpec, options: FuzzOptions, typed: Mapping[str, Any]) ->
 def _cluster_options(typed: Mapping[str, Any]) -> list[str]:
     """Return the words of a command line that choose the same cluster again."""
     given = {**_DEFAULTS, **typed}
-    table = {"cluster": RUN["cluster"], **ACCESS, **SERVERS, "nemesis": RUN["nemesis"], "with": FUZZ["with"]}
+    table = {"cluster": RUN["cluster"], **ACCESS, **SERVERS, "nemesis": RUN["nemesis"]}
+    table |= {name: FUZZ[name] for name in ("with", "requests", "against", "changes")}
     return [word for name, each in table.items() if given.get(name) for word in each.words(given[name])]

@@ -1,75 +1,93 @@
-"""Finds the fuzz program that crashes a server, and shrinks it.
+"""Finds the fuzz program that makes a server crash or hang, and shrinks it.
 
-Each crash costs a new cluster. A restarted server might crash again from its log, or from an earlier program's locks.
+Each time costs a new cluster. A restarted server might crash again from its log, or from an earlier program's locks.
 """
 
 from __future__ import annotations
 
 import asyncio
+import functools
 import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from quorumquake.checkers.requests.judge import broken_promise
 from quorumquake.checkers.store.programs import CRASH, Violation
+from quorumquake.harness.campaigns.fuzz.shortcuts import shortcuts
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
-from quorumquake.harness.campaigns.fuzz.watched import WatchedCluster
+from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
-from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.reports.fuzz_result import FuzzFinding
+from quorumquake.harness.core.text import count
+from quorumquake.harness.outcomes.fuzz import FuzzFinding
 
 SHRINK_S: Final = 900.0  # enough for some 30 new clusters
 REPETITIONS: Final = 2
 _EXIT_S: Final = 1.0  # a follower may crash after the program has ended
 
 
-def shrink_crash(
-    crash: ServerExit,
+def find_culprit(
     suspects: Sequence[Program],
-    crashes_of: Callable[[Program], Sequence[ServerExit]],
+    breakdown_of: Callable[[Program], Breakdown | None],
     must_stop: Callable[[], bool],
+    *,
+    shrinks: bool = True,
 ) -> FuzzFinding | None:
-    """Return a finding with the smallest program that causes a crash like ``crash``; None if no suspect does.
+    """Return a finding with the smallest program that brings a server down; None if no suspect does.
+
+    A slow machine can look like a hang, so a hang counts only if it shows in each repetition.
 
     Args:
-        crash: the exit of the server that ended the search.
         suspects: the programs to try, the likeliest first.
-        crashes_of: runs one program alone on healthy servers, and returns their crashes.
+        breakdown_of: runs one program alone on healthy servers, and returns the breakdown if it is the sought one.
         must_stop: whether to return at once with the smallest program so far.
+        shrinks: whether to look for a smaller program than the suspect.
     """
     deadline = time.monotonic() + SHRINK_S
+    caused: dict[Program, Breakdown] = {}
 
     def is_over() -> bool:
         return must_stop() or time.monotonic() > deadline
 
-    def crashes_alike(program: Program) -> bool:
-        return any(each.likeness == crash.likeness for each in crashes_of(program))
-
+    @functools.cache
     def fails(program: Program) -> bool:
-        return bool(program.steps) and not is_over() and crashes_alike(program)
+        if program.steps and not is_over() and (breakdown := breakdown_of(program)):
+            caused[program] = breakdown
+        return program in caused
 
-    culprit = next(filter(fails, suspects), None)
-    if culprit is None:
+    program = next(filter(fails, suspects), None)
+    if program is None:
         return None
-    program = shrink(culprit, fails)[-1]
+    breakdown = caused[program]
+    if shrinks:
+        guesses = shortcuts(breakdown.trace) if breakdown.trace else ()
+        program = shrink(next(filter(fails, guesses), program), fails)[-1]
     is_cut = is_over()
-    again = [crashes_alike(program) for _ in range(REPETITIONS) if not must_stop()]
-    return crash_finding(program, crash, sum(again), len(again), is_cut=is_cut)
+    again = [bool(breakdown_of(program)) for _ in range(REPETITIONS) if not must_stop()]
+    if not breakdown.crash and sum(again) < REPETITIONS:
+        return None
+    return breakdown_finding(program, caused.get(program, breakdown), sum(again), len(again), is_cut=is_cut)
 
 
-def crash_finding(
-    program: Program, crash: ServerExit, shown: int, repeated: int, *, is_cut: bool = False
+def breakdown_finding(
+    program: Program, breakdown: Breakdown, shown: int, repeated: int, *, is_cut: bool = False
 ) -> FuzzFinding:
-    """Return the finding of a program that ran alone when a server crashed."""
-    trace = Trace(program, (StepOutcome("info", 0, 0),) * (len(program.steps) + 1))  # the crash takes the outcomes
-    violation = Violation(CRASH, (), f"A server crashed while only this program ran: {' '.join(crash.evidence)}.")
+    """Return the finding of a program that ran alone when a server crashed or hung."""
+    unknown = (StepOutcome("info", 0, 0),) * (len(program.steps) + 1)  # a crash takes the outcomes of client-go
+    trace = breakdown.trace or Trace(program, unknown)
+    if crash := breakdown.crash:
+        violation = Violation(CRASH, (), f"A server crashed while only this program ran: {' '.join(crash.evidence)}.")
+    else:
+        violation = broken_promise(trace.outcomes)
+        assert violation is not None
     return FuzzFinding(trace, violation, shown, repeated, partly_shrunk=is_cut)
 
 
 class CrashTrials:
-    """Runs one fuzz program at a time, and replaces the cluster after each crash.
+    """Runs one fuzz program at a time, and replaces the cluster after each breakdown. Always call ``close``.
 
     Args:
+        sought: the breakdown that the programs should cause again.
         create: returns a new cluster that has not started.
         connect: gives the interpreters of a started cluster its addresses.
 
@@ -77,30 +95,51 @@ class CrashTrials:
         failure: why no more trials can run; empty as long as they can.
     """
 
-    def __init__(self, create: Callable[[], WatchedCluster], connect: Callable[[WatchedCluster], None]) -> None:
+    def __init__(
+        self, sought: Breakdown, create: Callable[[], WatchedCluster], connect: Callable[[WatchedCluster], None]
+    ) -> None:
+        self._sought = sought
         self._create = create
         self._connect = connect
         self._watched: WatchedCluster | None = None
         self.failure = ""
 
-    async def crashes_of(self, program: Program) -> list[ServerExit]:
-        """Run a program alone on servers that have never crashed, and return their crashes."""
+    async def seek(
+        self, suspects: Sequence[Program], say: Callable[[str], None], must_stop: Callable[[], bool], *, shrinks: bool
+    ) -> FuzzFinding | None:
+        """Return what ``find_culprit`` finds on new clusters, and remove the last of them."""
+        loop, effect = asyncio.get_running_loop(), "crashes a server" if self._sought.crash else "makes a store hang"
+
+        def breakdown_of(program: Program) -> Breakdown | None:
+            if breakdown := asyncio.run_coroutine_threadsafe(self.breakdown_of(program), loop).result():
+                say(f"a program of {count(len(program.steps), 'step')} {effect}")
+            return breakdown
+
+        try:
+            return await asyncio.to_thread(
+                find_culprit, suspects, breakdown_of, lambda: must_stop() or bool(self.failure), shrinks=shrinks
+            )
+        finally:
+            await self.close()
+
+    async def breakdown_of(self, program: Program) -> Breakdown | None:
+        """Run a program alone on healthy servers, and return their breakdown if it is like the sought one."""
         try:
             watched = await self._healthy_cluster()
         except EnvironmentFailure as error:
             self.failure = str(error)
-            return []
+            return None
         await watched.run([program], lambda: False)
         if not watched.crashes:
             await asyncio.sleep(_EXIT_S)
             await watched.look()
-        return watched.crashes
+        return next(filter(self._sought.is_like, watched.breakdowns), None)
 
     async def _healthy_cluster(self) -> WatchedCluster:
-        if self._watched is None or self._watched.crashes or self._watched.failure:
+        if self._watched is None or self._watched.breakdowns or self._watched.failure:
             await self.close()
             self._watched = self._create()
-            await self._watched.cluster.start(self._watched.interpreters.borders)
+            await self._watched.start()
             self._connect(self._watched)
         return self._watched
 
@@ -108,5 +147,5 @@ class CrashTrials:
         """End the interpreters and remove the cluster, if there is one."""
         if watched := self._watched:
             self._watched = None
-            await watched.interpreters.close()
-            await watched.cluster.stop()
+            await watched.end_programs()
+            await watched.stop()

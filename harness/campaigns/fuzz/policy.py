@@ -1,4 +1,4 @@
-"""Decides how much of a search's time a failed program deserves. It never decides a verdict."""
+"""Decides how much of a search's time a failed program deserves. The policy never decides a verdict."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorumquake.checkers.store.programs import CRASH
 from quorumquake.harness.campaigns.fuzz.watched import describe_exit
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.reports.fuzz_result import FuzzFinding, as_in_a_run
+from quorumquake.harness.outcomes.fuzz import FuzzFinding, as_in_a_run
 
 ROUND_OVERTIME: Final = 0.5  # of a round's time limit, for shrinking what its last programs have found
 
@@ -21,8 +21,8 @@ class ShrinkPolicy:
 
     Attributes:
         known: the entries of ``--known``.
-        only_new: whether it accepts the shipped findings that a record proves.
-        ignores_library: whether it ignores the wrong answers of client-go.
+        only_new: whether the verdict accepts the shipped findings that a trace proves.
+        ignores_library: whether the verdict ignores the wrong answers of client-go.
         is_round: whether the programs are a round of ``explore``, whose other rounds wait.
     """
 
@@ -32,7 +32,7 @@ class ShrinkPolicy:
     is_round: bool = False
 
     def excuses(self, failure: FuzzFinding) -> bool:
-        """Return whether the verdict passes over a failure, whatever it would shrink to."""
+        """Return whether the verdict ignores or accepts a failure, whatever its program would shrink to."""
         if (self.only_new and failure.match) or (self.ignores_library and failure.violation.by_library):
             return True
         # Each signature begins with its anomaly. A ``wrong-retry`` may shrink to another anomaly.
@@ -44,11 +44,11 @@ class ShrinkPolicy:
         return any(each.describes(finding.anomaly, finding.signature) for each in self._in_force())
 
     def accepts_crash(self, crash: ServerExit) -> bool:
-        """Return whether an entry of ``--known`` accepts a crash by its panic, so that it needs no program."""
+        """Return whether an entry of ``--known`` accepts a crash by its panic, so that no program is sought."""
         return any(each.describes(CRASH, as_in_a_run(describe_exit(crash))) for each in self._in_force())
 
     def may_hurry(self, failure: FuzzFinding) -> bool:
-        """Return whether a failure may stay long to save time. It must not if a shorter program could be accepted."""
+        """Return whether a round may skip shrinking to save time: only if no shorter program could be accepted."""
         may_be_proved = self.only_new and failure.recognised is not None
         may_be_listed = any(each.anomaly in (failure.anomaly, failure.violation.rule) for each in self._in_force())
         return self.is_round and not may_be_proved and not may_be_listed

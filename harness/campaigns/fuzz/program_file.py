@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.harness.config.toml_file import read_text
+from quorumquake.harness.core import request_steps
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.steps import ENDS, KEYS, MODES_OF_CALL, MOST_TXNS, SET_UPS, SUBSCRIBE, Program, Step
 from quorumquake.harness.core.text import count, either
@@ -23,8 +24,12 @@ def read_program(file: Path) -> Program:
         program = msgspec.convert(content, Program)
     except (msgspec.DecodeError, RecursionError) as error:
         raise UsageError(f"{file} is not the program.json of a finding: {error}") from None
-    if not 0 < len(program.steps) <= _MOST_STEPS:
-        raise UsageError(f"{file} has {count(len(program.steps), 'step')}; a program has 1 to {_MOST_STEPS}")
+    most = request_steps.MOST_STEPS if program.requests else _MOST_STEPS
+    if not 0 < len(program.steps) <= most:
+        raise UsageError(f"{file} has {count(len(program.steps), 'step')}; a program has 1 to {most}")
+    if program.requests:
+        _require_requests(program, file)
+        return program
     for number, step in enumerate(program.steps, start=1):
         _require_words(step, f"{file}: step {number}: ")
         so_far = Program(program.steps[:number], program.pessimistic)
@@ -50,7 +55,28 @@ def _require_fields(content: Any, file: Path) -> None:
             require_names("field", step, Step.__struct_encode_fields__, f"{file}: step {number}: ")
 
 
+def _require_requests(program: Program, file: Path) -> None:
+    """Check only the words of single requests. Whether a step is lawful depends on the answers."""
+    if program.pessimistic:
+        raise UsageError(f"{file}: a transaction of single requests is pessimistic by the `how` of its step begin")
+    for number, step in enumerate(program.steps, start=1):
+        where = f"{file}: step {number}: "
+        require_names("call", [step.call], request_steps.FLAGS_OF_CALL, where)
+        if step.mode and not request_steps.FLAGS_OF_CALL[step.call]:
+            raise UsageError(f"{where}{step.call} takes no `how`; remove it")
+        require_names("`how`", request_steps.flags_of(step), request_steps.FLAGS_OF_CALL[step.call], where)
+        require_names("key", step.keys, request_steps.KEYS, where)
+        if step.keys != "".join(sorted(set(step.keys))):
+            raise UsageError(f"{where}`keys` must be in order, each once")
+        if (step.txn > 0) == (step.call in request_steps.OF_NOBODY) or step.txn < 0:
+            raise UsageError(f"{where}`who` must be {'0' if step.call in request_steps.OF_NOBODY else 'at least 1'}")
+        if not 0 <= step.of <= request_steps.MOST_COUNT:
+            raise UsageError(f"{where}`of` must be from 0 to {request_steps.MOST_COUNT}")
+
+
 def _require_words(step: Step, where: str) -> None:
+    if step.of:
+        raise UsageError(f"{where}only a program with `requests` has `of`")
     if step.call not in MODES_OF_CALL:
         raise UsageError(f"{where}{unknown_name('call', step.call, MODES_OF_CALL)}")
     modes = [mode for mode in MODES_OF_CALL[step.call] if mode]

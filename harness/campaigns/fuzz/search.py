@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from quorumquake.checkers.store.programs import STUCK, Violation, judge
+from quorumquake.checkers.store.programs import Violation, judge
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges, with_subscriptions
 from quorumquake.harness.campaigns.fuzz.policy import ROUND_OVERTIME, ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.shrink import shrink, without_step
@@ -21,7 +21,7 @@ from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.steps import ORDERS, SUBSCRIBE, Program, Trace
 from quorumquake.harness.core.text import count
-from quorumquake.reports.fuzz_result import FuzzFinding
+from quorumquake.harness.outcomes.fuzz import FuzzFinding
 
 REPETITIONS: Final = 10  # runs of a finding's program, which show how reliably it fails
 _BATCH: Final = 100  # programs that are drawn at a time
@@ -39,11 +39,11 @@ class FuzzSearch(Source[list[Trace | None]]):
         run: carries out programs, several at a time; None stands for one that did not run to its end.
         must_stop: whether the search must end at once, even while it shrinks.
         say: receives the progress.
-        keep: receives each finding when it is new.
+        keep: receives each new finding.
         tally: gets the findings and the statistics.
         recognise: returns the known bug that a failed program matches or resembles.
         write: saves the tally.
-        began: when the search would have begun if it had never paused.
+        began: the start of the search on the monotonic clock, moved by the pauses before each ``--resume``.
         run_with_faults: takes the place of ``run`` for programs that are not being shrunk.
         policy: says which failures need no shrinking.
     """
@@ -77,6 +77,10 @@ class FuzzSearch(Source[list[Trace | None]]):
         per_second = tally.result.drawn / max(now - self.began, 1) if tally.result.drawn else 1
         size = min(_BATCH, max(_LEAST_BATCH, round((self._end - now) * per_second)))
         tally.drawn += 1
+        return partial(self._run_batch, self._draw_programs(size))
+
+    def _draw_programs(self, size: int) -> list[Program]:
+        tally = self.tally
         programs = draw_programs(tally.seed << 32 | tally.drawn - 1, size, tally.result.left_out)
         if tally.given.get("extremes"):
             stream = Streams(tally.seed)("edges", tally.drawn)
@@ -84,14 +88,20 @@ class FuzzSearch(Source[list[Trace | None]]):
         if tally.given.get("change-feed"):
             stream = Streams(tally.seed)("subscriptions", tally.drawn)
             programs = [with_subscriptions(each, stream) for each in programs]
-        return partial(self._run_batch, programs)
+        return programs
+
+    def _violations(self, trace: Trace) -> list[Violation]:
+        return [violation] if (violation := judge(trace)) else []
 
     def is_batch_over(self) -> bool:
-        """Return whether ``run`` should leave out the programs that have not begun, because their round is over."""
+        """Return whether ``run`` should leave out the programs that have not begun, because the time is over."""
         return time.monotonic() > self._batch_end
 
+    def _cuts_batches(self) -> bool:
+        return self.policy.is_round
+
     def _run_batch(self, programs: Sequence[Program]) -> list[Trace | None]:
-        self._batch_end = self._end if self.policy.is_round else math.inf
+        self._batch_end = self._end if self._cuts_batches() else math.inf
         traces = (self.run_with_faults or self.run)(programs)
         self._batch_end = math.inf
         return traces
@@ -116,21 +126,23 @@ class FuzzSearch(Source[list[Trace | None]]):
         if self.run_with_faults and any(outcome.stuck for trace in traces for outcome in trace.outcomes):
             traces = [each for each in traces if not any(outcome.stuck for outcome in each.outcomes)]
             traces += self._count(self.run([program] * REPETITIONS))  # a fault excuses a call that waits
-        failures = [(each, judge(each)) for each in traces]
+        failures = [(each, violation) for each in traces for violation in self._violations_to_repeat(each, traces)]
         seen = set()
         for trace, violation in failures:
-            if violation is None:
-                continue
-            shown = sum(_alike(other, violation) for _, other in failures)
-            finding = self._finding(trace, violation, shown, len(failures))
-            if violation.rule == STUCK and finding.shown <= _RELIABLE:
+            shown = sum(other.likeness == violation.likeness for _, other in failures)
+            finding = self._finding(trace, violation, shown, len(traces))
+            if violation.needs_repeats and finding.shown <= _RELIABLE:
                 self.tally.stuck_by_chance += 1
-            elif (key := (violation.rule, violation.by_library, finding.match)) not in seen:
+            elif (key := (violation.likeness, finding.match)) not in seen:
                 seen.add(key)
                 self.add(finding)
 
+    def _violations_to_repeat(self, trace: Trace, repetitions: Sequence[Trace]) -> list[Violation]:
+        del repetitions
+        return self._violations(trace)
+
     def add(self, new: FuzzFinding) -> FuzzFinding:
-        """Count a failure for the finding that it equals, or else keep it as a new one. Return that finding."""
+        """Count ``new`` for an equal earlier finding, or else keep ``new``. Return the finding that stays."""
         findings = self.tally.result.findings
         key = new.listed_as().key
         if earlier := next((each for each in findings if each.listed_as().key == key), None):
@@ -153,7 +165,7 @@ class FuzzSearch(Source[list[Trace | None]]):
             result.judged += trace.outcomes[-1].status == "ok"
             steps.update(kind for _, step, out in trace.rows()[:-1] if out.status == "ok" for kind in step.kinds)
             result.subscriptions += sum(step.call == SUBSCRIBE for step in trace.program.steps)
-            if trace.program.kinds.isdisjoint(ORDERS):
+            if not trace.program.requests and trace.program.kinds.isdisjoint(ORDERS):
                 self.tally.seconds.append(round(trace.outcomes[-1].ended / 1e9, 3))
         result.steps = dict(sorted(steps.items()))
         return done
@@ -166,16 +178,17 @@ class FuzzSearch(Source[list[Trace | None]]):
     def _triage(self, trace: Trace, violation: Violation) -> None:
         """Count a failed program for an earlier finding that it matches, or else shrink it into a finding.
 
-        A program with the steps of an earlier finding may fail for a second reason. So it runs again without each of
-        their kinds, and whatever still fails is examined by itself. A known bug takes only the programs that prove it.
+        A program with the steps of an earlier finding may fail for a second reason. So the program runs again without
+        each of these kinds of steps, and each variant that still fails is examined by itself. A program counts for a
+        known bug only if its trace proves that bug.
         """
         failure = self._finding(trace, violation)
         if self._spare(failure):
             return
         match = failure.match
-        shrunk = [each for each in self.tally.result.findings if each.is_shrunk]
+        shrunk = self._shrunk()
         for form in self.tally.forms:
-            is_alike = (form.rule, form.by_library) == (violation.rule, violation.by_library)
+            is_alike = form.likeness == violation.likeness
             if is_alike and form.kinds <= trace.program.kinds and shrunk[form.finding].match in ("", match):
                 shrunk[form.finding].programs += 1
                 self._try_without(trace.program, form.kinds)
@@ -184,10 +197,13 @@ class FuzzSearch(Source[list[Trace | None]]):
         if finding and finding.match not in ("", match):  # shrinking may have slipped from a new bug to a known one
             self._try_without(trace.program, finding.trace.program.kinds & trace.program.kinds)
 
-    def _spare(self, failure: FuzzFinding) -> bool:
-        """Count a failure without shrinking it, if that would show nothing new. Return whether it is counted.
+    def _shrunk(self) -> list[FuzzFinding]:
+        return [each for each in self.tally.result.findings if each.is_shrunk]
 
-        The proof of a known bug includes that the program has no other fault.
+    def _spare(self, failure: FuzzFinding) -> bool:
+        """Count a failure at once if shrinking would show nothing new. Return whether the failure is counted.
+
+        The proof of a known bug includes that the model finds nothing else wrong in the program.
         """
         trace, violation = failure.trace, failure.violation
         same = [each for each in self.tally.result.findings if failure.match and each.match == failure.match]
@@ -198,7 +214,7 @@ class FuzzSearch(Source[list[Trace | None]]):
             if not failure.match and (rest := without_step(trace.program, violation.steps[0])):
                 self._judge(self.run([rest]))  # the model reports only the first wrong call
         elif failure.match and (self.policy.may_hurry(failure) or self.policy.accepts(failure)):
-            is_certain = same or violation.rule != STUCK or self._fails_reliably(trace, violation)
+            is_certain = same or not violation.needs_repeats or self._fails_reliably(trace, violation)
             (self._keep_long if is_certain else self._postpone)(trace, violation)
         elif failure.match and self.policy.accepts(self._finding(trace, violation, repeated=_TRIALS)):
             again, times = self._failures(trace.program, violation, _TRIALS)  # only then does its signature have kinds
@@ -217,11 +233,17 @@ class FuzzSearch(Source[list[Trace | None]]):
 
     def _failures(self, program: Program, like: Violation, times: int) -> tuple[list[tuple[Trace, Violation]], int]:
         """Run a program ``times`` times; return the runs that break the rule of ``like``, and the number that ended."""
-        judged = [(trace, judge(trace)) for trace in self.run([program] * times) if trace]
-        return [(trace, found) for trace, found in judged if found and _alike(found, like)], len(judged)
+        traces = [trace for trace in self.run([program] * times) if trace]
+        alike = (next(((t, v) for v in self._violations(t) if v.likeness == like.likeness), None) for t in traces)
+        return [each for each in alike if each], len(traces)
+
+    def _is_failing(self, program: Program, like: Violation, *, is_reliable: bool) -> tuple[Trace, Violation] | None:
+        """Return a failed run of a program if it fails often enough to replace a larger one."""
+        failures, _ = self._failures(program, like, _TRIALS)
+        return failures[0] if len(failures) >= (_RELIABLE if is_reliable else 1) else None
 
     def _shrink(self, trace: Trace, violation: Violation, latest_s: float) -> FuzzFinding | None:
-        """Shrink a failed program until the search is ``latest_s`` old at most; return its finding if it is shrunk."""
+        """Shrink a failed program, at most until the search is ``latest_s`` old; return its finding if shrunk."""
         if self.must_stop():
             self._postpone(trace, violation)
             return None
@@ -230,22 +252,20 @@ class FuzzSearch(Source[list[Trace | None]]):
         examples = {trace.program: (trace, violation)}
         # A smaller program must fail as reliably as this one, or shrinking would end at one that hardly ever does.
         is_reliable = self._fails_reliably(trace, violation)
-        if violation.rule == STUCK and not is_reliable:
+        if violation.needs_repeats and not is_reliable:
             self._postpone(trace, violation)
             return None
         if time.monotonic() - self.began > latest_s:
             self._keep_long(trace, violation)
             return None
-        needed = _RELIABLE if is_reliable else 1
         until_s = min(found_s + SHRINK_S, latest_s)
 
         def fails(program: Program) -> bool:
             if time.monotonic() - self.began > until_s:
                 return False
-            failures, _ = self._failures(program, violation, _TRIALS)
-            if failures:
-                examples[program] = failures[0]
-            return len(failures) >= needed
+            if failure := self._is_failing(program, violation, is_reliable=is_reliable):
+                examples[program] = failure
+            return bool(failure)
 
         forms = shrink(trace.program, fails)
         is_cut = time.monotonic() - self.began > until_s
@@ -254,18 +274,22 @@ class FuzzSearch(Source[list[Trace | None]]):
             self._postpone(trace, violation)
             return None
         example = examples[forms[-1]]
-        finding = self.add(
-            FuzzFinding(*example, len(again), times, found_s, is_cut, recognised=self.recognise(*example))
-        )
-        position = [each for each in self.tally.result.findings if each.is_shrunk].index(finding)
+        finding = FuzzFinding(*example, len(again), times, found_s, is_cut, recognised=self.recognise(*example))
+        return self._keep_shrunk(finding, forms)
+
+    def _keep_shrunk(self, finding: FuzzFinding, forms: Sequence[Program]) -> FuzzFinding | None:
+        """Keep a finding with the kinds of each stage of its shrinking. Return the finding that stays."""
+        violation, finding = finding.violation, self.add(finding)
+        position = self._shrunk().index(finding)
         for form in reversed(forms):
-            if (new := Form(violation.rule, violation.by_library, form.kinds, position)) not in self.tally.forms:
+            new = Form(violation.rule, violation.by_library, form.kinds, position, violation.about)
+            if new not in self.tally.forms:
                 self.tally.forms.append(new)
         return finding
 
     def _postpone(self, trace: Trace, violation: Violation) -> None:
-        """Keep a failed program as it is, for a continued search to shrink. Only repetitions prove a stuck call."""
-        if violation.rule != STUCK:
+        """Keep a failed program for a continued search to shrink. Only repetitions prove a stuck call."""
+        if not violation.needs_repeats:
             self.add(self._finding(trace, violation))
         elif not self.must_stop():
             self.tally.stuck_by_chance += 1
@@ -273,10 +297,6 @@ class FuzzSearch(Source[list[Trace | None]]):
         self.tally.unshrunk.append(trace)
 
     def _keep_long(self, trace: Trace, violation: Violation) -> None:
-        """Make a finding of a program as it is. A continued search examines it again, perhaps with other options."""
+        """Make a finding of a program that is not shrunk. A continued search, with its own options, tries again."""
         self.add(self._finding(trace, violation))
         self.tally.unshrunk.append(trace)
-
-
-def _alike(one: Violation | None, other: Violation) -> bool:
-    return one is not None and (one.rule, one.by_library) == (other.rule, other.by_library)

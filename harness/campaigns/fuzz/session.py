@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import copy
 import itertools
+import math
 import secrets
 import shutil
 import statistics
@@ -15,7 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import ClassVar
 
 import msgspec
 from hypothesis.configuration import set_hypothesis_home_dir
@@ -24,19 +25,19 @@ from quorumquake.checkers.shipped.programs import recognise_program
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.client_go.build import build_program, client_version
+from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters
-from quorumquake.cluster.tikv.clients.client_go.store import GoStores
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.cluster.tikv.clients.client_go.lanes import Lanes
 from quorumquake.cluster.tikv.probes import ProbedCluster
 from quorumquake.harness.campaigns.fuzz.calls import left_out
 from quorumquake.harness.campaigns.fuzz.calm import confirm_lost_locks
-from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials, crash_finding, shrink_crash
+from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials, breakdown_finding
 from quorumquake.harness.campaigns.fuzz.faults import ProgramFaults
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
-from quorumquake.harness.campaigns.fuzz.tally import TRACES, FuzzTally, write_finding, write_result
-from quorumquake.harness.campaigns.fuzz.watched import WatchedCluster, describe_exit
+from quorumquake.harness.campaigns.fuzz.servers import record_settings, resolve_left_locks, versions_of
+from quorumquake.harness.campaigns.fuzz.tally import TRACES, FuzzTally, unused_folder, write_finding, write_result
+from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster, describe_exit
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
 from quorumquake.harness.config.options import RunSpec
@@ -45,13 +46,11 @@ from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
-from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.console import say
-from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
-
-_FOR_BUG_REPORTS: Final = ("git_hashes", "machine", "settings")  # of the description of a cluster
+from quorumquake.reports.pace import paced_say
 
 
 class MissingCallError(UsageError):
@@ -59,10 +58,13 @@ class MissingCallError(UsageError):
 
 
 class FuzzSession:
-    """Adds to a tally what one cluster shows. ``policy`` has the entries of ``--known``.
+    """Runs programs on one cluster, and adds their results to a tally. ``policy`` has the entries of ``--known``.
 
     The cluster runs in the event loop. The search runs in a thread, because Hypothesis does not await.
     """
+
+    search_type: ClassVar[type[FuzzSearch]] = FuzzSearch
+    goes_on_after_crash: ClassVar[bool] = False
 
     def __init__(self, spec: RunSpec, options: FuzzOptions, tally: FuzzTally, policy: ShrinkPolicy) -> None:
         self._spec = spec
@@ -71,23 +73,35 @@ class FuzzSession:
         self._vouched = options.vouched
         self._is_ours = spec.cluster_choice.owned
         self._prefix = f"qq/fuzz/{time.time_ns():x}{secrets.token_hex(2)}/"
-        self._watched = self._new_cluster(spec.concurrency)
-        self.cluster: Cluster = self._watched.cluster
-        self._interpreters = self._watched.interpreters
         self._stop = StopRequest(patient=True)
         self._tally = tally
         self._result = tally.result
+        self._watched = self._new_cluster(spec.concurrency)
+        self._end = math.inf  # of the time limit
         self._earlier = copy.copy(tally.result)  # what the earlier sessions of a continued search have counted
         self._result.failure = ""
-        self._search = FuzzSearch(self._run, self._must_stop, say, self._keep, tally, self._recognise, self._save)
+        self._say_progress = paced_say()
+        self._search = self.search_type(
+            self._run, self._must_stop, self._say_progress, self._keep, tally, self._recognise, self._save
+        )
         self._search.policy = policy
         if spec.nemesis:
             self._interpreters.expects_faults = True
-            faults = ProgramFaults(spec, self.cluster, self._interpreters.borders, self._result)
+            faults = ProgramFaults(spec, self.cluster, self._interpreters.borders, sum(self._result.faults.values()))
+            self._result.faults = dict.fromkeys(faults.kinds, 0) | self._result.faults
             self._search.run_with_faults = partial(self._run, faults=faults)
 
+    @property
+    def cluster(self) -> Cluster:
+        """The cluster of the tested build."""
+        return self._watched.cluster
+
+    @property
+    def _interpreters(self) -> Lanes:
+        return self._watched.interpreters
+
     def carry_out(self, folder: Path, program: Program | None) -> FuzzResult:
-        """Repeat ``program``, or search if it is None. Return the result, and write it into ``folder``."""
+        """Repeat ``program``, or search if there is none. Return the result, and write it into ``folder``."""
         self._folder = folder
         self._result.locate(folder)
         unshrunk = {each.folder for each in self._result.findings if not each.is_shrunk}
@@ -106,23 +120,27 @@ class FuzzSession:
         return WatchedCluster(cluster, Interpreters(build_program(say), self._prefix, lanes, own_cluster=self._is_ours))
 
     def _connect(self, watched: WatchedCluster) -> None:
-        watched.interpreters.connect(watched.cluster.pd_addresses, self._access, self._folder / "client.log")
+        watched.connect(self._access, self._folder / "client.log")
 
     async def _carry_out(self, program: Program | None) -> None:
-        """Use the cluster. After a crash, look for its program on further clusters, if we can create them."""
+        """Use the cluster. After a breakdown, look for the program that caused it on new clusters in Docker."""
         self._loop = asyncio.get_running_loop()
         await self._use_cluster(program)
-        if self._watched.crashes and program:
-            self._add_crash(crash_finding(program, self._watched.crashes[0], 1, 1))
-        elif self._spec.docker is not None and not all(map(self._policy.accepts_crash, self._watched.crashes)):
-            with self._stop.on_signals():
-                await self._shrink_crash(self._watched.crashes[0])
+        breakdowns = self._watched.breakdowns
+        with self._stop.on_signals():
+            if breakdowns and program and breakdowns[0].crash:
+                await self._add_breakdown(breakdown_finding(program, breakdowns[0], 1, 1))
+            elif self._spec.docker is not None and not all(map(self._is_explained, breakdowns)):
+                await self._seek_program(breakdowns[0], shrinks=program is None)
+
+    def _is_explained(self, breakdown: Breakdown) -> bool:
+        return breakdown.crash is not None and self._policy.accepts_crash(breakdown.crash)
 
     async def _use_cluster(self, program: Program | None) -> None:
         """Start the cluster, repeat ``program`` or search if it is None, then save the logs and stop the cluster."""
         try:
-            await self.cluster.start(self._interpreters.borders, say)
-            self._record_settings()
+            await self._watched.start(self._say_progress)
+            record_settings(self.cluster, self._result)
             await self._choose_steps(program)
             if not self._tally.drawn:  # only now is it certain that a new folder stays
                 make_latest_beside(self._folder)
@@ -130,44 +148,29 @@ class FuzzSession:
                 set_hypothesis_home_dir(home)  # otherwise it leaves a folder in the current one
                 self._connect(self._watched)
                 self._search.began = time.monotonic() - self._earlier.took_s
+                if program is None:
+                    self._save()  # other commands open the folder by its tally, also after a kill in the first batch
                 try:
                     await asyncio.to_thread(self._work, program)
                 finally:
-                    await self._interpreters.close()
-                    await self._resolve_locks()
-                    await self.cluster.save_logs(self._unused_folder(LOGS))
+                    await self._watched.end_programs()
+                    if self._spec.docker is None:
+                        self._result.warnings += await resolve_left_locks(self.cluster, self._access, self._prefix)
+                    await self._watched.save_logs(unused_folder(self._folder, LOGS))
         except BaseException:
             with contextlib.suppress(OSError):
                 self._folder.rmdir()  # if no program has run
             raise
         finally:
             with self._stop.on_signals():
-                await self.cluster.stop()
+                await self._watched.stop()
 
-    def _unused_folder(self, name: str) -> Path:
-        """Return ``name``, or else ``name-2`` and so on, so that a continued search overwrites nothing."""
-        paths = (self._folder / (name if number == 1 else f"{name}-{number}") for number in itertools.count(1))
-        return next(path for path in paths if not path.exists())
-
-    def _record_settings(self) -> None:
-        described = self.cluster.describe()
-        self._result.client = client_version()
-        self._result.warnings = list(dict.fromkeys([*self._result.warnings, *described.get("release_warnings", ())]))
-        self._result.servers = {name: described[name] for name in _FOR_BUG_REPORTS if name in described}
-        self._result.added_settings = described.get("added_settings", [])
-        self._result.overridden_settings = described.get("overridden_settings", [])
-        self._result.overridden_pd_settings = described.get("overridden_pd_settings", [])
+    async def _left_out(self) -> dict[str, str]:
+        return left_out(self._result.versions, own_cluster=self._is_ours, vouched=self._vouched)
 
     async def _choose_steps(self, program: Program | None) -> None:
-        api = PdApi(self.cluster.pd_addresses, access=self._access)
-        try:
-            versions = sorted({store.version for store in await api.stores() if store.state != "Tombstone"})
-        except PdError as error:
-            raise EnvironmentFailure(f"cannot ask PD for the versions of the stores: {error}") from None
-        finally:
-            await api.close()
-        self._result.versions = versions
-        self._result.left_out |= left_out(versions, own_cluster=self._is_ours, vouched=self._vouched)
+        self._result.versions = await versions_of(self.cluster, self._access)
+        self._result.left_out |= await self._left_out()
         if program and (missing := program.kinds.intersection(self._result.left_out)):
             kind = min(missing)
             raise MissingCallError(f"the program needs {kind}, which is left out: {self._result.left_out[kind]}")
@@ -176,19 +179,28 @@ class FuzzSession:
         if program:
             self._search.repeat(program)
         else:
-            self._search.explore(self._spec.time_limit_s)
+            self._end = min(self._end, time.monotonic() + self._spec.time_limit_s)
+            self._search.explore(self._left_s())
+
+    def _left_s(self) -> float:
+        return self._end - time.monotonic()
 
     def _must_stop(self) -> bool:
-        return self._stop.requested or bool(self._watched.crashes or self._result.failure)
+        return self._stop.requested or bool(self._watched.breakdowns or self._result.failure)
 
     def _run(self, programs: Sequence[Program], faults: ProgramFaults | None = None) -> list[Trace | None]:
         """Run programs from the search's thread, append their traces to ``programs.jsonl``, and return the traces."""
         return asyncio.run_coroutine_threadsafe(self._run_and_confirm(programs, faults), self._loop).result()
 
     async def _run_and_confirm(self, programs: Sequence[Program], faults: ProgramFaults | None) -> list[Trace | None]:
-        async with faults.in_force(self._folder) if faults else contextlib.nullcontext():
-            traces = await self._run_and_record(programs, self._search.is_batch_over)
-        if self._spec.docker is None or self._must_stop():  # on another cluster, other clients may resolve locks
+        batch = partial(self._run_and_record, programs, self._search.is_batch_over)
+        if faults:
+            traces, injected = await faults.during(batch, self._folder)
+            self._result.add_faults(injected.verified)
+            self._result.failure = self._result.failure or injected.failure
+        else:
+            traces = await batch()
+        if self._spec.docker is None or self._must_stop():  # elsewhere, other clients may resolve locks
             return traces
         probed = ProbedCluster(lambda: self.cluster.pd_addresses, self._access)
         confirmed = await confirm_lost_locks(traces, self._run_and_record, probed)
@@ -213,49 +225,28 @@ class FuzzSession:
         except OSError as error:
             self._result.failure = f"cannot record the programs: {error.strerror}"
 
-    async def _shrink_crash(self, crash: ServerExit) -> None:
-        """Add a finding with the program that causes a crash, or else a warning."""
-        say(f"{crash.describe()}; looking for the program on new clusters")
+    def _trials(self, breakdown: Breakdown) -> CrashTrials:
+        return CrashTrials(breakdown, self._new_cluster, self._connect)
+
+    async def _seek_program(self, breakdown: Breakdown, *, shrinks: bool) -> None:
+        """Add a finding with the program that causes a breakdown, or else a warning."""
+        say(f"{breakdown.describe()}; looking for the program on new clusters")
         found_s = round(time.monotonic() - self._search.began, 1)
-        trials = CrashTrials(self._new_cluster, self._connect)
-
-        def crashes_of(program: Program) -> list[ServerExit]:
-            crashes = asyncio.run_coroutine_threadsafe(trials.crashes_of(program), self._loop).result()
-            if crashes:
-                say(f"a program of {count(len(program.steps), 'step')} crashes a server")
-            return crashes
-
-        def must_stop() -> bool:
-            return self._stop.requested or bool(trials.failure)
-
-        try:
-            finding = await asyncio.to_thread(shrink_crash, crash, self._watched.suspects, crashes_of, must_stop)
-        finally:
-            await trials.close()
-        if finding:
+        trials, suspects, what = self._trials(breakdown), self._watched.suspects, "crash" if breakdown.crash else "hang"
+        if finding := await trials.seek(suspects, self._say_progress, lambda: self._stop.requested, shrinks=shrinks):
             finding.found_s = found_s
-            self._add_crash(finding)
+            await self._add_breakdown(finding)
         if trials.failure:
-            self._result.warnings.append(f"shrinking the crash ended early: {trials.failure}")
+            self._result.warnings.append(f"shrinking the {what} ended early: {trials.failure}")
         elif not finding and not self._stop.requested:
-            self._result.warnings.append("none of the latest programs caused the crash again when it ran alone")
+            self._result.warnings.append(f"none of the latest programs caused the {what} again when it ran alone")
 
-    def _add_crash(self, finding: FuzzFinding) -> None:
+    async def _add_breakdown(self, finding: FuzzFinding) -> None:
         finding.recognised = self._recognise(finding.trace, finding.violation)
         self._search.add(finding)
 
     def _recognise(self, trace: Trace, violation: Violation) -> Recognition | None:
         return recognise_program(trace.program, trace.outcomes, violation, self._result.versions, self._result.client)
-
-    async def _resolve_locks(self) -> None:
-        """Resolve the locks of abandoned transactions, if the cluster stays."""
-        if self._spec.docker is None:
-            stores = GoStores(self.cluster.pd_addresses, access=self._access)
-            try:
-                if warning := await stores.open().resolve_left_locks(self._prefix):
-                    self._result.warnings.append(warning)
-            finally:
-                await stores.close()
 
     def _keep(self, finding: FuzzFinding) -> None:
         """Write the files of a finding at once: the search may go on for hours."""
@@ -263,7 +254,7 @@ class FuzzSession:
         taken = {each.folder for each in self._result.findings}
         paths = (self._folder / f"finding-{number}" for number in itertools.count(1))
         finding.folder = str(next(path for path in paths if str(path) not in taken))
-        write_finding(finding, own_cluster=self._is_ours)
+        write_finding(finding, own_cluster=self._is_ours, keyspace=self._access.keyspace)
 
     def _update_tally(self) -> None:
         """Add what the cluster and the interpreters have counted to the counts of earlier sessions."""
@@ -282,7 +273,7 @@ class FuzzSession:
             self._result.failure = self._result.failure or str(error)
 
     def _concluded(self) -> FuzzResult:
-        """Return a copy of the result with its verdict. The tally has none, because ``--known`` may change."""
+        """Return a copy of the result with a verdict. The tally has no verdict, because ``--known`` may change."""
         result = copy.deepcopy(self._result)
         result.interrupted = self._stop.requested
         if stuck := self._tally.stuck_by_chance:
@@ -291,6 +282,6 @@ class FuzzSession:
             self._policy.known,
             client_ended=self._tally.client_ended,
             only_new=self._spec.only_new,
-            is_continued_after_crash=not self._watched.crashes,
+            is_continued_after_crash=self.goes_on_after_crash or not self._watched.crashes,
         )
         return result

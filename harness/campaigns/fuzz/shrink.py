@@ -13,6 +13,8 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from quorumquake.harness.campaigns.fuzz.requests.edits import plainer_request, renumbered
+from quorumquake.harness.core.request_steps import EVENTS
 from quorumquake.harness.core.steps import AIMED_FAULTS, COMMITS, LOCKS, READS, REQUESTS, WRITES, Program, Step
 
 Fails = Callable[[Program], bool]
@@ -32,19 +34,27 @@ def shrink(program: Program, fails: Fails) -> list[Program]:
     """Shrink a failing fuzz program by removing and simplifying steps; return each round's program, simplest last."""
     fails = functools.cache(fails)
     found: list[Program] = []
+    if program.requests:  # events go first, because each adds seconds to every trial
+        program = _edited(
+            program, [_Edit({i: None}) for i, step in enumerate(program.steps) if step.call in EVENTS], fails
+        )
     numbers = sorted({step.txn for step in program.steps})
     positions = [[i for i, step in enumerate(program.steps) if step.txn == txn] for txn in numbers]
     program = _edited(program, [_Edit(dict.fromkeys(of_txn)) for of_txn in positions], fails)
     while True:
         program = _edited(program, [_Edit({i: None}) for i in range(len(program.steps))], fails)
         found.append(program)
-        edits = [_Edit({i: plain}) for i, step in enumerate(program.steps) for plain in _plainer(step)]
+        plainer = plainer_request if program.requests else _plainer
+        edits = [_Edit({i: plain}) for i, step in enumerate(program.steps) for plain in plainer(step)]
         edits += [_Edit({}, txn) for txn in program.pessimistic]
         for absent, present in _PRESENT_NEIGHBOUR.items():
             on_absent = [(i, step) for i, step in enumerate(program.steps) if step.keys == absent]
             edits.append(_Edit({i: replace(step, keys=present) for i, step in on_absent}))
         if (program := _edited(program, edits, fails)) == found[-1]:
-            return found
+            break
+    if program.requests and fails(tidy := renumbered(program)):
+        found[-1] = tidy
+    return found
 
 
 def without_step(program: Program, number: int) -> Program | None:
@@ -72,7 +82,7 @@ def _apply(program: Program, edits: Sequence[_Edit]) -> Program:
     instead = ChainMap(*(edit.instead for edit in edits))  # the first edit of a step is its plainest
     steps = filter(None, (instead.get(i, step) for i, step in enumerate(program.steps)))
     pessimistic = set(program.pessimistic) - {edit.optimistic for edit in edits}
-    return Program(tuple(steps), tuple(pessimistic)).without(())
+    return Program(tuple(steps), tuple(pessimistic), program.requests).without(())
 
 
 def _plainer(step: Step) -> Iterator[Step]:

@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
 
 from quorumquake.cluster.tikv.clients.client_go.interpreter import go_source
+from quorumquake.harness.campaigns.fuzz.requests.standalone import source_of
 from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, Count, Tally, read_tally
 from quorumquake.harness.core.steps import Trace
 from quorumquake.harness.history.run_folder import REPORT, read_json, write_whole
+from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.reports.fuzz import render_fuzz
-from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
 from quorumquake.reports.known import draft_entry
 
 TRACES: Final = "programs.jsonl"
 
 
-class Form(msgspec.Struct, frozen=True):
-    """A step on the way to a shrunk program. Later programs that fail alike with these kinds are the same finding.
+class Form(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A stage in the shrinking of a finding. A later failure of this rule with these kinds belongs to that finding.
 
     Attributes:
         finding: the position of that finding among those that are shrunk.
@@ -30,6 +32,12 @@ class Form(msgspec.Struct, frozen=True):
     by_library: bool
     kinds: frozenset[str]
     finding: Count
+    about: str = ""
+
+    @property
+    def likeness(self) -> tuple[str, bool, str]:
+        """That of the violations which may belong to the finding."""
+        return self.rule, self.by_library, self.about
 
 
 class FuzzTally(Tally, kw_only=True):
@@ -37,8 +45,8 @@ class FuzzTally(Tally, kw_only=True):
 
     Attributes:
         result: the findings and the statistics, without a verdict.
-        unshrunk: the failed programs for which a search had no time, or that its verdict passed over.
-        seconds: how long each drawn program took, if it had no order to the servers.
+        unshrunk: the failed programs that the search had no time to shrink, or that its verdict ignores.
+        seconds: how long each drawn program took, if the program changed no region or leader.
         stuck_by_chance: how many programs had a stuck call that did not show again. They are no findings.
         client_ended: whether client-go has crashed.
     """
@@ -60,14 +68,23 @@ class FuzzTally(Tally, kw_only=True):
             raise ValueError("a program lacks outcomes")
 
 
-def write_finding(finding: FuzzFinding, *, own_cluster: bool) -> None:
+def unused_folder(parent: Path, name: str) -> Path:
+    """Return ``name``, or else ``name-2`` and so on, so that a continued search overwrites nothing."""
+    paths = (parent / (name if number == 1 else f"{name}-{number}") for number in itertools.count(1))
+    return next(path for path in paths if not path.exists())
+
+
+def write_finding(finding: FuzzFinding, *, own_cluster: bool, keyspace: str = "") -> None:
     """Write the program of a finding into its folder, as JSON and in Go, and an entry for ``--known``."""
     folder = Path(finding.folder)
     with contextlib.suppress(OSError):  # writing the files says why
         folder.mkdir()
     write_whole(folder / "program.json", msgspec.json.format(msgspec.json.encode(finding.trace.program)) + b"\n")
     about = f"{finding.signature}. {finding.violation.explanation}"
-    source = go_source(finding.trace, finding.violation.steps, about, own_cluster=own_cluster)
+    if finding.trace.program.requests:
+        source = source_of(finding.trace, finding.violation, about, keyspace)
+    else:
+        source = go_source(finding.trace, finding.violation.steps, about, own_cluster=own_cluster)
     write_whole(folder / "main.go", source.encode())
     write_whole(folder / "known.toml", draft_entry(finding.anomaly, finding.signature).encode())
 

@@ -7,27 +7,31 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from quorumquake.cluster.tikv.layout import MAX_REPLICAS
+from quorumquake.cluster.tikv.settings import value_at
 from quorumquake.harness.campaigns.fuzz.command import run_fuzz
 from quorumquake.harness.campaigns.fuzz.session import MissingCallError
 from quorumquake.harness.campaigns.fuzz.tally import write_result
 from quorumquake.harness.campaigns.trial import Trial
 from quorumquake.harness.check.findings import failure_finding
+from quorumquake.harness.config.given_options import read_settings
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.reports.fuzz_result import FuzzResult
-from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.reports.fuzz import fuzz_facts
 
 
 @dataclass(frozen=True)
 class ProgramTrial(Trial):
-    """Repeats the program in ``file`` on a cluster, or searches for programs if it is None.
+    """Repeats the program in ``file`` on a cluster, or searches for programs if ``file`` is None.
 
     Attributes:
-        options: those of ``quorumquake fuzz``, by name.
+        options: the options of ``quorumquake fuzz``, by name.
         accepted: the entries of ``--known``, whose file another machine may lack.
-        will_move: whether it is a round of ``explore``, which moves the folder. Its files then name each other by
-            relative paths, and it keeps near its time limit.
+        will_move: whether the trial is a round of ``explore``, which moves the folder. The files then name each other
+            by relative paths, and the trial keeps near its time limit.
     """
 
     file: Path | None
@@ -48,6 +52,19 @@ class ProgramTrial(Trial):
         return outcome
 
 
+def with_enough_stores(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options with a store for each replica that the user asks for; single requests otherwise get one.
+
+    Raises:
+        UsageError: the file of ``--pd-config`` is wrong.
+    """
+    if "kv" in options or options.get("topology"):
+        return dict(options)
+    in_file = value_at(read_settings(options["pd-config"]), MAX_REPLICAS) if options.get("pd-config") else None
+    replicas = options.get("replicas") or in_file
+    return {**options, "kv": replicas} if isinstance(replicas, int) and replicas > 1 else dict(options)
+
+
 def outcome_of_programs(result: FuzzResult) -> RunOutcome:
     """Return the outcome of ``fuzz``, with the findings that cause its exit code."""
     code = ExitCode(result.exit_code)
@@ -58,7 +75,7 @@ def outcome_of_programs(result: FuzzResult) -> RunOutcome:
     elif not findings and code not in (ExitCode.VALID, ExitCode.INTERRUPTED):
         findings = [Finding(UNKNOWN, result.headline, result.headline)]
     findings += [each.finding for each in listed if each.finding.only_reported]
-    summary = " ".join(each.finding.summary for each in listed) or f"Programs: {result.facts()['programs']}."
+    summary = " ".join(each.finding.summary for each in listed) or f"Programs: {fuzz_facts(result)['programs']}."
     anomalies = [each.finding.name for each in listed]
     return RunOutcome(
         code,

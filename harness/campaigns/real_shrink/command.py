@@ -28,17 +28,18 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageE
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
-from quorumquake.harness.history.fault_table import OUTAGE
+from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.outcomes.real_shrink import SHRUNK, ShrinkResult, TriedVariant
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import Scenario, read_scenario, scenario_text, write_scenario
 from quorumquake.harness.run.stored import check_of
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.real_shrink import SHRUNK, ShrinkResult, TriedVariant, shrink_text, variant_words
+from quorumquake.reports.real_shrink import shrink_text, variant_words
 from quorumquake.reports.story.build import build_story
 
 _USUAL_LENGTH_S: Final = 150  # the original run may have been lucky to fail early
@@ -114,7 +115,11 @@ def _run_length_s(spec: RunSpec, anomaly: Anomaly, asked: ShrinkOptions) -> floa
     """Return the time limit of each repeat. Raises UsageError if the search has no time for one."""
     if asked.round_time_s:
         length_s = asked.round_time_s
-    elif keeps_times(spec) or spec.operations is not None or OUTAGE in spec.nemesis:
+    elif (
+        keeps_times(spec)
+        or spec.operations is not None
+        or any(nemesis_row(name).needs_full_length for name in spec.nemesis)
+    ):
         length_s = spec.time_limit_s
     else:
         wanted_s = max(_LENGTH_MARGIN * (anomaly.end_ns or 0) / SECOND, min(spec.time_limit_s, _USUAL_LENGTH_S))

@@ -11,7 +11,7 @@ from statistics import fmean
 from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.campaigns.real_shrink.causes import FEW_KINDS, Kinds, PossibleCauses
-from quorumquake.reports.real_shrink import ENOUGH_FAILURES, FRESH_RUNS
+from quorumquake.harness.outcomes.real_shrink import ENOUGH_FAILURES, FRESH_RUNS
 
 OVERHEAD_S: Final = 35.0  # to start, check and remove a cluster; the estimate until a run has taken longer
 _ATTEMPTS: Final = 2  # at each further simplification

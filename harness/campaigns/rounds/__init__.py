@@ -1,1 +1,1 @@
-"""``quorumquake explore --cluster docker``: a search in rounds, each of them a deep run on a new cluster."""
+"""``quorumquake explore --cluster docker``: a search in rounds, each on a new cluster. Start at ``sort.py``."""

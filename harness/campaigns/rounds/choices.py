@@ -1,15 +1,17 @@
-"""The workloads, options and nemeses that a round can have with what the user has given."""
+"""The workloads, options and nemeses from which the sorts of rounds draw.
+
+Here ``given`` has the options that the user has fixed, ``lacking`` is the result of ``beyond_driver``, and ``parent``
+is the earlier round of which the new round is a variant.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from msgspec.structs import replace
-
 from quorumquake.cluster.tikv.release_notices import ignored_limits
 from quorumquake.cluster.tikv.releases import KEYSPACES_SINCE, MODES_SINCE, is_older
-from quorumquake.harness.campaigns.rounds.focus import Choices
+from quorumquake.cluster.tikv.varied_settings import draw_settings
 from quorumquake.harness.campaigns.rounds.ruled_out import WITH_REPLICAS, WITH_SETTINGS, WITH_STORE_SETTINGS
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
@@ -19,13 +21,16 @@ from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.rng import Stream, by_weight
 from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.harness.run.asked import read_asked_run
-from quorumquake.nemesis.registry import CHURN, RAFT
+from quorumquake.nemesis.registry import CHURN, NEMESES, RAFT
 from quorumquake.workloads.parts.hot_account import HOT_NEEDS, LONG_RUN
 from quorumquake.workloads.parts.registry import traits_of, workload_class
+
+Choices = Mapping[str, Sequence[Any]]  # the values of each option; a repeated value is drawn more often
 
 BANK: Final = "bank"
 RAW: Final = "raw"
 WEAK_READS: Final = "weak-reads"
+SINGLE_REQUESTS: Final = "single requests"  # stands for the workload in tallies and reports
 SMALL_LIMITS: Final = "small-limits"
 API_VERSION: Final = "api-version"
 # The workloads with transactions whose checkers judge every read. The bank sees the most kinds of harm.
@@ -53,21 +58,22 @@ OF_WORKLOADS: Final[Mapping[str, Choices]] = {
     },
     RAW: {"keys": (8, 8, 100), "batch": (4, 100), "arguments": ("plain", "extreme")},
 }
-_LIGHT: Final = {"replicas": 3, "change-feed": False, "accounts": 20}  # the values that give the stores least work
 _LIMITS_AT_ONCE: Final = (0, 1, 2, 3, 3)  # many together would leave few operations
 
-# Most of TiKV's bugs were in splits, merges and snapshots, and needed a late message as well.
-LEADING: Final = by_weight({(RAFT, CHURN): 4, (RAFT,): 1, (CHURN,): 1, (): 2})
-_FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leading ones
+_FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides raft and churn
 
-# These wait for a commit, or make the library repeat raw writes (docs/findings.md).
-_NOT_FOR_RAW: Final = ("requests", "aimed", "commit-deadline", "connection-cut", "client-kill")
+_CHANGED_ONE_IN: Final = 4  # options of a variant are drawn anew; few, so that it reaches its parent's states
 
-_CHANGED_ONE_IN: Final = 4  # options of a variant are drawn anew; few, so that it reaches the states of its parent
+
+def usual_nemeses() -> tuple[str, ...]:
+    """Return the nemeses from which a search draws without ``--nemesis``."""
+    return tuple(
+        name for name, each in NEMESES.items() if not each.beyond_assumptions and nemesis_row(name).is_explored
+    )
 
 
 def possible_workloads(given: Mapping[str, Any], lacking: Sequence[Any], nemeses: Sequence[str]) -> list[str]:
-    """Return the workloads to draw from, each as often as it weighs."""
+    """Return the workloads to draw from, each repeated according to its weight."""
     asks_for_transactions = any(name in given for name in OF_TRANSACTIONS if name != "value-size")
     raw = [RAW] if nemeses_for(RAW, nemeses) and not asks_for_transactions else []
     return [name for name in (*WORKLOADS, WEAK_READS, *raw) if name not in lacking]
@@ -75,7 +81,7 @@ def possible_workloads(given: Mapping[str, Any], lacking: Sequence[Any], nemeses
 
 def nemeses_for(workload: str, nemeses: Sequence[str], named: Sequence[str] = ()) -> list[str]:
     """Return the nemeses that suit a workload, or that the user has ``named`` for it."""
-    return [name for name in nemeses if workload != RAW or name not in _NOT_FOR_RAW or name in named]
+    return [name for name in nemeses if workload != RAW or nemesis_row(name).fits_raw or name in named]
 
 
 def draw_options(
@@ -92,19 +98,16 @@ def draw_options(
     return options, workload_options
 
 
-def lightened(recipe: Recipe) -> Recipe:
-    """Return a recipe that leaves a slow cluster more operations. It has no fault on top of both leading ones."""
-    leading = tuple(name for name in recipe.nemeses if name in (RAFT, CHURN))
-    return replace(
-        recipe,
-        nemeses=leading if len(leading) > 1 else recipe.nemeses,
-        options={name: _LIGHT.get(name, value) for name, value in recipe.options.items()},
-        workload_options={name: _LIGHT.get(name, value) for name, value in recipe.workload_options.items()},
-    )
+def draw_seed(stream: Stream, settings: Mapping[str, Any]) -> int:
+    """Draw a seed for a round's run that gives the stores these settings."""
+    while True:
+        seed = stream.below(2**32)
+        if settings.items() <= draw_settings(seed, {}, varies_log=True, has_outages=True).items():
+            return seed
 
 
 def draw_limits(stream: Stream, given: Mapping[str, Any], parent: Recipe | None = None) -> dict[str, Any]:
-    """Draw ``--small-limits`` for a round; nothing if it gets none. They would override the user's own settings."""
+    """Draw ``--small-limits`` for a round, unless the limits would override the user's own settings."""
     if not given.keys().isdisjoint((SMALL_LIMITS, *WITH_SETTINGS)):
         return {}
     drawn = sorted(stream.sample(LIMIT_NAMES, stream.choice(_LIMITS_AT_ONCE)))
@@ -125,9 +128,12 @@ def version_in(given: Mapping[str, Any]) -> str:
     return given.get("version", SERVERS["version"].default)
 
 
-def draw_nemeses(stream: Stream, nemeses: Sequence[str], leading: Sequence[str]) -> tuple[str, ...]:
-    """Draw a few of the nemeses besides the leading ones, in their given order; at least one if there is any."""
-    chosen = set(leading)
+def draw_nemeses(stream: Stream, nemeses: Sequence[str], fixed: Sequence[str]) -> tuple[str, ...]:
+    """Draw a few nemeses besides those in ``fixed``, which decides on raft and churn. Keep the order of ``nemeses``.
+
+    The result is empty only if ``nemeses`` is empty.
+    """
+    chosen = set(fixed)
     further = {name: nemesis_row(name).weight for name in nemeses if name not in (RAFT, CHURN)}
     for _ in range(min(stream.choice(_FURTHER_NEMESES), len(further))):
         name = stream.choice(by_weight(further))

@@ -15,10 +15,13 @@ import msgspec
 from quorumquake.harness.campaigns.batch import write_for_ci
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
+from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
-from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s
+from quorumquake.harness.campaigns.rounds.deep_run import round_spec
+from quorumquake.harness.campaigns.rounds.draw import draw_sample
 from quorumquake.harness.campaigns.rounds.left_out import leave_out_triggers
-from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
+from quorumquake.harness.campaigns.rounds.length import next_length_s
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.release import oldest
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
@@ -42,8 +45,10 @@ from quorumquake.harness.core.errors import (
 from quorumquake.harness.core.text import count
 from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.rounds import RoundsSummary, rounds_overview, rounds_text
+from quorumquake.reports.console import as_json, say, say_notes, show
+from quorumquake.reports.rounds import rounds_overview, rounds_text
+from quorumquake.reports.search_overview import write_search_page
+from quorumquake.reports.wording import planned_faults
 
 _TIME_LIMIT_S: Final = 3600  # if neither --runs nor --time-limit nor --until-found limits the search
 
@@ -69,6 +74,8 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         if folder:
             stack.enter_context(reserved(folder))
             tally = continued(folder, RoundsTally, FIXED_IN_ROUNDS, typed, workload)
+            for each in tally.rounds:
+                sort_of(each.recipe)  # refuses the search of a newer version now, and not after its last round
         else:
             given = {name: value for name, value in typed.items() if name in FIXED_IN_ROUNDS}
             tally = RoundsTally(typed.get("seed", secrets.randbits(32)), workload, given)
@@ -76,14 +83,15 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
         usable, common = survey(machines, sample)
-        tally.nemeses, tally.outages = common.nemeses, common.outages
+        tally.nemeses = common.nemeses
+        tally.set_themes(common.themes)
         on_known_bugs = leave_out_triggers(tally, common.version)
         if folder is None:
             folder = new_folder(tally.seed, typed)
             stack.enter_context(reserved(folder))
         write_tally(folder, tally)
         say(f"exploring on {count(len(usable), 'Docker engine')}, seed {tally.seed}, recording to {folder}")
-        say(f"faults to draw from: {', '.join(tally.nemeses) or 'none'}")
+        say(f"drawing from {planned_faults(tally.nemeses, details=options.details)}")
         for sentence in on_known_bugs:
             say(sentence)
         if corpus:
@@ -100,19 +108,9 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             codes.append(ExitCode.INTERRUPTED)
         code = worst_code([*codes, code_of_search(tally)])
         summary = summarise_search(folder, tally, code, interrupted=is_stopped)
-        summary = msgspec.structs.replace(summary, report=_write_report(summary))
-        show(as_json(summary) if options.format == "json" else rounds_text(summary))
-        write_for_ci(rounds_overview(summary).outcomes(), junit_file)
-    return code
-
-
-def _write_report(summary: RoundsSummary) -> str:
-    """Write the page of the search, and return its path; empty after an error, which must not hide the findings."""
-    try:
-        return str(rounds_overview(summary).write_page(Path(summary.folder)))
-    except (QuorumquakeError, OSError) as error:
-        say(f"the search has no report: {describe(error)[0]}")
-        return ""
+        summary = msgspec.structs.replace(summary, report=write_search_page(rounds_overview(summary)))
+        show(as_json(summary) if options.format == "json" else rounds_text(summary, details=options.details))
+        return write_for_ci(rounds_overview(summary).outcomes(), junit_file, code)
 
 
 def limits_of(options: ExploreOptions) -> Limits:
@@ -130,7 +128,7 @@ def _checked_sample(tally: RoundsTally) -> RoundOrder:
     if beyond := [name for name in named if NEMESES[name].beyond_assumptions]:
         raise UsageError(f"TiKV does not promise to survive {beyond[0]}: omit it, or try it with `quorumquake run`")
     accepted = read_known(Path(given["known"])) if given.get("known") else ()
-    sample = RoundOrder(0, draw_recipe(tally, 0, ()), next_length_s(()), given, accepted)
+    sample = RoundOrder(0, draw_sample(tally), next_length_s(()), given, accepted)
     round_spec(sample)
     return sample
 
@@ -161,9 +159,12 @@ def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worke
             say(f"the worker {machine.address} gets no rounds: its Docker engine has the same id as {first.address}'s")
     if not surveys:
         raise errors[0]
-    for note in dict.fromkeys(note for each in surveys for note in each.notes):
-        say(note)
-    nemeses = tuple(name for name in surveys[0].nemeses if all(name in each.nemeses for each in surveys))
-    outages = tuple(name for name in surveys[0].outages if all(name in each.outages for each in surveys))
+    say_notes(dict.fromkeys(note for each in surveys for note in each.notes))
+    nemeses = _in_all([each.nemeses for each in surveys])
+    themes = {sort: _in_all([each.themes.get(sort, ()) for each in surveys]) for sort in surveys[0].themes}
     version = oldest(each.version for each in surveys)
-    return list(by_engine.values()), EngineSurvey("", nemeses, outages=outages, version=version)
+    return list(by_engine.values()), EngineSurvey("", nemeses, themes=themes, version=version)
+
+
+def _in_all(offers: Sequence[Sequence[str]]) -> tuple[str, ...]:
+    return tuple(name for name in offers[0] if all(name in each for each in offers))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import bisect
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import accumulate
 from statistics import fmean
 from typing import Final
@@ -22,6 +22,7 @@ from quorumquake.harness.campaigns.rounds.tally import Recipe, Round
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.rng import Stream
 
+_CANDIDATES: Final = 12  # recipes for each round
 _WORTH: Final = {1: 9, 2: 2, 3: 1}  # of a rare state, by the number of rounds that have reached it
 _LOG_WEIGHT: Final = 10  # a new place in the log predicts new code best; one event can move dozens of metrics
 _STARVED_SHARE: Final = 0.05  # of the rounds of a workload may have too few operations
@@ -86,18 +87,22 @@ class Guide:
         starved = sum(bool(starvation_of(each)) for each in rounds)
         return starved > _STARVED_SHARE * len(rounds)
 
-    def promise(self, recipe: Recipe) -> float:
+    def most_promising(self, draw_candidate: Callable[[], Recipe]) -> Recipe:
+        """Draw several recipes, and return the one that is most likely to reach new states."""
+        return max((draw_candidate() for _ in range(_CANDIDATES)), key=self._promise)
+
+    def _promise(self, recipe: Recipe) -> float:
         """Return the mean worth of the rounds that had a recipe's nemeses and options.
 
-        Each of these also counts one imagined round that is better than all real ones. So an untried one comes first,
-        and one that had bad luck gets another chance.
+        Each nemesis and option also counts one imagined round that is better than all real rounds. So an untried
+        option comes first, and an option that had bad luck gets another chance.
         """
         return fmean(fmean([self._hope, *self._yields[each]]) for each in _ingredients(recipe))
 
     def draw_parent(self, stream: Stream, workloads: Sequence[str]) -> Recipe | None:
         """Draw a recipe to vary, by the worth of its round; None if no round of these workloads has a rare state."""
-        # Each focus comes again in its turn.
-        judged = [each for each in self._rounds if each.has_verdict and not each.recipe.focus]
+        # A variant would lose the theme of a round, and the sort of that round draws the theme again anyway.
+        judged = [each for each in self._rounds if each.has_verdict and not each.recipe.theme]
         bounds = list(accumulate(self._worth(each) if each.recipe.workload in workloads else 0 for each in judged))
         if len(judged) < _FRESH_ROUNDS or not bounds[-1]:
             return None
@@ -116,4 +121,5 @@ def _ingredients(recipe: Recipe) -> list[str]:
     """Return what the guide chooses. Large or slow clusters serve few operations, so they keep their small share."""
     options = {name: value for name, value in recipe.options.items() if name not in OF_CLUSTERS}
     limits = [f"small {name}" for name in options.pop(SMALL_LIMITS, "").split(",")]
-    return [recipe.workload, *recipe.nemeses, *limits, *replace(recipe, options=options).choices()]
+    theme = [f"({recipe.theme})"] if recipe.theme else []
+    return [recipe.workload, *recipe.nemeses, *limits, *theme, *replace(recipe, options=options).choices()]

@@ -8,18 +8,20 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from quorumquake.checkers.shipped.feed_panics import FEED_PANICS
+from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.choices import (
     API_VERSION,
+    SINGLE_REQUESTS,
     SMALL_LIMITS,
     WEAK_READS,
     beyond_driver,
     version_in,
 )
-from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, RoundsTally
+from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.config.given_options import api_version_in_files
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.core.shipped import Trials, shipped_findings
-from quorumquake.reports.rounds import LeftOut
+from quorumquake.harness.outcomes.rounds import LeftOut
 
 _FEED: Final = "change-feed"
 _RUNS: Final[tuple[Trials, ...]] = ("runs",)
@@ -32,13 +34,14 @@ class Trigger(NamedTuple):
     Attributes:
         finding: the id of the bug.
         what: the trigger as a phrase.
-        trials: the sorts of rounds that leave it out.
+        trials: the trials that leave the trigger out.
         when: a round has the trigger if each of these options has one of these values.
         instead: the changes of one option that remove it, the mildest first. None takes the option's default.
         workload: the only workload that has the trigger; empty for all.
         limit: a name of ``--small-limits`` to leave out.
         steps: the kinds of steps to leave out of programs.
-        outage: the turn to leave out.
+        requests: the kinds of steps to leave out of programs of single requests.
+        theme: the theme of a sort to leave out.
     """
 
     finding: str
@@ -49,11 +52,12 @@ class Trigger(NamedTuple):
     workload: str = ""
     limit: str = ""
     steps: tuple[str, ...] = ()
-    outage: str = ""
+    requests: tuple[str, ...] = ()
+    theme: str = ""
 
-    def concerns(self, workload: str) -> bool:
-        """Return whether a round of this workload, or of programs, can have the trigger."""
-        return ("programs" if workload == PROGRAMS else "runs") in self.trials and self.workload in ("", workload)
+    def concerns(self, trials: Trials, workload: str) -> bool:
+        """Return whether a round with these trials and this workload can have the trigger."""
+        return trials in self.trials and self.workload in ("", workload)
 
     def is_in(self, options: Mapping[str, Any]) -> bool:
         """Return whether these options have the trigger."""
@@ -62,7 +66,12 @@ class Trigger(NamedTuple):
 
 # A change that removes one trigger never brings an earlier one back.
 TRIGGERS: Final = (
-    *(Trigger(name, "the change feed", (*_RUNS, *_PROGRAMS), {_FEED: (True,)}, {_FEED: False}) for name in FEED_PANICS),
+    *(
+        Trigger(
+            name, "the change feed", (*_RUNS, *_PROGRAMS), {_FEED: (True,)}, {_FEED: False}, requests=("subscribe",)
+        )
+        for name in FEED_PANICS
+    ),
     Trigger(
         "unprotected-rollback",
         "optimistic transactions in workloads",
@@ -70,7 +79,13 @@ TRIGGERS: Final = (
         {"locks": ("optimistic", MIXED)},
         {"locks": "pessimistic"},
     ),
-    Trigger("unprotected-rollback", "repeated requests in programs", _PROGRAMS, steps=("lose", "repeat")),
+    Trigger(
+        "unprotected-rollback",
+        "repeated requests in programs",
+        _PROGRAMS,
+        steps=("lose", "repeat"),
+        requests=("held", "lost", "late"),
+    ),
     Trigger(
         "feed-stale-old-value",
         "the change feed beside pessimistic locks",
@@ -96,7 +111,7 @@ TRIGGERS: Final = (
         steps=("read-committed-follower",),
     ),
     Trigger("hidden-lock", "the small limit memory-locks in programs", _PROGRAMS, limit="memory-locks"),
-    Trigger("pd-leader-hangs", "the outage in which PD's disk hangs", _RUNS, outage="PD's disk hangs"),
+    Trigger("pd-leader-hangs", "the outage in which PD's disk hangs", _RUNS, theme="PD's disk hangs"),
     # Each cluster in Docker turns this off by itself.
     Trigger(
         "unpersisted-apply-panic",
@@ -118,15 +133,15 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
     avoided: list[Trigger] = []
     for trigger in TRIGGERS if given.get("only-new") else ():
         bug = shipped_findings()[trigger.finding]
-        if not bug.is_expected_in(version) or (tally.workload and not trigger.concerns(tally.workload)):
+        if not bug.is_expected_in(version) or (tally.workload and not trigger.concerns("runs", tally.workload)):
             continue
         entry = LeftOut(trigger.what, bug.id, bug.title, bug.link, bug.fixed_in)
         if _is_asked_for(trigger, given, avoided):
             warnings.append(f"your options ask for {entry.phrase}, so that known bug can fail the search")
-        elif not trigger.outage or trigger.outage in tally.outages:
+        elif not trigger.theme or any(trigger.theme in themes for themes in tally.themes.values()):
             avoided.append(trigger)
             tally.left_out.append(entry)
-            tally.outages = tuple(name for name in tally.outages if name != trigger.outage)
+            tally.set_themes({sort: _without(themes, trigger.theme) for sort, themes in tally.themes.items()})
     untested = "; ".join(each.phrase for each in tally.left_out)
     return [f"untested, because of known bugs: {untested}", *warnings] if untested else warnings
 
@@ -134,16 +149,16 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
 def without_triggers(recipe: Recipe, tally: RoundsTally) -> Recipe:
     """Return a drawn round without the triggers that its search leaves out. The user's own options stay."""
     left_out = {(each.finding, each.trigger) for each in tally.left_out}
-    triggers = [each for each in TRIGGERS if (each.finding, each.what) in left_out and each.concerns(recipe.workload)]
+    possible = [each for each in TRIGGERS if each.concerns(sort_of(recipe).trials, recipe.workload)]
+    triggers = [each for each in possible if (each.finding, each.what) in left_out]
     options = recipe.options
     for position, trigger in enumerate(triggers):
         if trigger.is_in(options | tally.given):
             options = _avoiding(trigger, options, tally.given, triggers[:position])
         if trigger.limit in (limits := _limits(options)):
-            options = _changed(
-                options, SMALL_LIMITS, ",".join(each for each in limits if each != trigger.limit) or None
-            )
-    return replace(recipe, options=options, without=tuple(kind for each in triggers for kind in each.steps))
+            options = _changed(options, SMALL_LIMITS, ",".join(_without(limits, trigger.limit)) or None)
+    kinds = [each.requests if recipe.workload == SINGLE_REQUESTS else each.steps for each in triggers]
+    return replace(recipe, options=options, without=tuple(kind for each in kinds for kind in each))
 
 
 def _is_asked_for(trigger: Trigger, given: Mapping[str, Any], earlier: Sequence[Trigger]) -> bool:
@@ -166,6 +181,10 @@ def _avoiding(
 
 def _changed(options: Mapping[str, Any], name: str, value: Any) -> dict[str, Any]:
     return {key: each for key, each in {**options, name: value}.items() if each is not None}
+
+
+def _without(names: Sequence[str], name: str) -> tuple[str, ...]:
+    return tuple(each for each in names if each != name)
 
 
 def _limits(options: Mapping[str, Any]) -> list[str]:

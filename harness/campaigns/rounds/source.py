@@ -10,13 +10,18 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from quorumquake.harness.campaigns.loop import Counted, Source, WorkerFailure
+from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
-from quorumquake.harness.campaigns.rounds.draw import draw_next, next_length_s
+from quorumquake.harness.campaigns.rounds.draw import draw_next
+from quorumquake.harness.campaigns.rounds.groups import anomaly_groups, deserves_folder, why_no_data
 from quorumquake.harness.campaigns.rounds.guide import Guide, new_states
 from quorumquake.harness.campaigns.rounds.left_out import without_triggers
-from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, fitted_length, run_round
-from quorumquake.harness.campaigns.rounds.summary import anomaly_groups, deserves_folder, why_no_data
+from quorumquake.harness.campaigns.rounds.length import next_length_s
+from quorumquake.harness.campaigns.rounds.one_round import RoundResult, run_round
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.campaigns.workers import ProcessKilled, Worker
@@ -25,10 +30,10 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.history.kept_data import keep_no_data
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.nemesis.registry import FAILPOINTS
 from quorumquake.reports.console import say
-from quorumquake.reports.known import entries_of
-from quorumquake.reports.many_runs import verdict_of
 
 _SENTENCE: Final = 600  # characters
 _FAILED_STARTS: Final = 3  # in a row; then a machine gets no further round
@@ -76,14 +81,15 @@ class Rounds(Source[RoundResult]):
         scratch = None if worker.address else str(self._folder)
         groups = anomaly_groups(tally.rounds)
         order = RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, groups, self._version)
-        order = fitted_length(order)
+        sort = sort_of(recipe)
+        order = replace(order, length_s=sort.length_s(order))
         self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
         self._drawn += 1
         where = f" on {worker.address}" if worker.address else ""
-        words = [recipe.workload, "--nemesis", ",".join(recipe.nemeses) or "none", *recipe.choices()]
+        words = [recipe.workload, "--nemesis", ",".join(recipe.nemeses) or "none", *sort.phrases(recipe)]
         say(f"round {tally.drawn}{where}, {order.length_s:g} s: {' '.join(words)}")
-        for label in (label for label, numbers in tally.follow_ups.items() if tally.drawn in numbers):
-            say(f"  this variant looks for the harm of the broken rule {printable(label)}")
+        if recipe.purpose:
+            say(f"  {printable(recipe.purpose, _SENTENCE)}")
         return partial(run_round, order)
 
     def record(self, place: int, outcome: RoundResult, worker: Worker) -> Counted:

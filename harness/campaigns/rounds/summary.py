@@ -1,4 +1,4 @@
-"""Adds up the rounds of a search: groups them by their findings, and compares each group with the valid rounds."""
+"""Adds up the rounds of a search: its exit code, its totals, and what the rounds of each finding have in common."""
 
 from __future__ import annotations
 
@@ -11,25 +11,22 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.rounds.follow_ups import harm_words
+from quorumquake.harness.campaigns.rounds.catalogue import sort_of
+from quorumquake.harness.campaigns.rounds.groups import rounds_by_finding
 from quorumquake.harness.campaigns.rounds.guide import new_states
-from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Round, RoundsTally
+from quorumquake.harness.campaigns.rounds.harm import harm_words
+from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.rules import BROKEN_RULE
-from quorumquake.harness.history.run_folder import REPORT, SCENARIO
-from quorumquake.reports.known import entries_of
-from quorumquake.reports.many_runs import verdict_of
-from quorumquake.reports.rounds import RoundsFinding, RoundsSummary, SharedTrait
-from quorumquake.reports.search_progress import RoundProgress
-
-Key = tuple[str, str, str]  # of a finding
+from quorumquake.harness.history.run_folder import REPORT
+from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.harness.outcomes.rounds import RoundProgress, RoundsFinding, RoundsSummary, SharedTrait
+from quorumquake.harness.outcomes.trial import verdict_of
 
 _UNKNOWN_ONE_IN: Final = 5  # rounds may be unknown in a valid search
 _TRAITS: Final = 6  # the most that a finding names
 _BY_CHANCE: Final = 0.05  # the accepted risk that a finding names a trait which has nothing to do with it
-_FOLDERS_OF_ANOMALY: Final = 10  # different bugs can cause the same anomaly
-_FOLDERS_OF_OTHERS: Final = 2
 
 
 def code_of_rounds(rounds: Sequence[Round]) -> ExitCode:
@@ -87,7 +84,7 @@ def _progress_of(ended: Round, states: set[str]) -> RoundProgress:
     return RoundProgress(
         number=ended.number,
         workload=recipe.workload,
-        faults=recipe.focus or ", ".join(recipe.nemeses),
+        faults=recipe.theme or ", ".join(recipe.nemeses),
         verdict=verdict_of(ended.code),
         testing_s=round(ended.testing_s, 1),
         overhead_s=round(ended.overhead_s, 1),
@@ -95,43 +92,11 @@ def _progress_of(ended: Round, states: set[str]) -> RoundProgress:
     )
 
 
-def _grouped(rounds: Sequence[Round]) -> dict[Key, list[Round]]:
-    """Return the rounds that have each finding."""
-    groups: dict[Key, list[Round]] = {}
-    for each in rounds:
-        for key in dict.fromkeys(finding.key for finding in each.findings):
-            groups.setdefault(key, []).append(each)
-    return groups
-
-
-def anomaly_groups(rounds: Sequence[Round]) -> frozenset[Key]:
-    """Return the key of each finding of the invalid rounds."""
-    return frozenset(_grouped([each for each in rounds if each.code == ExitCode.ANOMALY]))
-
-
-def why_no_data(findings: Sequence[Finding], earlier_groups: frozenset[Key]) -> str:
-    """Return why an invalid round keeps no data of its servers; empty if it is the first of a group."""
-    if all(each.key in earlier_groups or each.only_reported for each in findings):
-        return "an earlier round of the search had the same finding"
-    return ""
-
-
-def deserves_folder(ended: Round, earlier: Sequence[Round]) -> bool:
-    """Return whether a round has a finding of which the earlier rounds have kept too few run folders."""
-    kept = _grouped([each for each in earlier if each.folder])
-
-    def most(finding: Finding) -> int:
-        needs_many = not finding.match if finding.only_reported else ended.code == ExitCode.ANOMALY
-        return _FOLDERS_OF_ANOMALY if needs_many else _FOLDERS_OF_OTHERS
-
-    return any(len(kept.get(each.key, ())) < most(each) for each in ended.findings)
-
-
 def grouped_findings(rounds: Sequence[Round], folder: Path) -> list[RoundsFinding]:
     """Return each different finding with its rounds, anomalies first. ``folder`` is that of the search."""
     valid = [each for each in rounds if each.code == ExitCode.VALID]
     findings = []
-    for key, failing in _grouped(rounds).items():
+    for key, failing in rounds_by_finding(rounds).items():
         # A round's report and bug report are about its first finding.
         shown = min(failing, key=lambda each, key=key: (not each.folder, each.findings[0].key != key))
         finding = next(each for each in shown.findings if each.key == key)
@@ -159,12 +124,9 @@ def grouped_findings(rounds: Sequence[Round], folder: Path) -> list[RoundsFindin
 
 
 def _how_to_repeat(ended: Round, finding: Finding, folder: Path) -> tuple[str, str]:
-    """Return the scenario or the program that repeats a round's finding, and the command; empty if there is none."""
-    if not ended.folder or (ended.recipe.workload == PROGRAMS and not finding.program):
-        return "", ""
-    file = str(folder / ended.folder / (finding.program or SCENARIO))
-    words = ["fuzz", file, *finding.cluster_options] if finding.program else ["run", "--scenario", file]
-    return file, shlex.join(["quorumquake", *words])
+    """Return the file that repeats a round's finding, and the command; both are empty if there is no such file."""
+    repeat = sort_of(ended.recipe).repeat(finding, folder / ended.folder) if ended.folder else None
+    return (str(repeat.file), shlex.join(["quorumquake", *repeat.words])) if repeat else ("", "")
 
 
 def shared_traits(failing: Sequence[Round], valid: Sequence[Round]) -> list[SharedTrait]:
@@ -191,7 +153,7 @@ def _traits(ended: Round) -> list[str]:
     return [
         f"workload {recipe.workload}",
         *(f"--nemesis {name}" for name in recipe.nemeses),
-        *recipe.choices(),
+        *sort_of(recipe).phrases(recipe),
         *(f"fault {state}" for state in ended.faults if state not in recipe.nemeses),
         *(f"reached {row}" for row, times in ended.reached.items() if times),
         *ended.settings,

@@ -14,13 +14,13 @@ from quorumquake.cluster.hosts.docker.images import ensure_images, has_image, ru
 from quorumquake.cluster.tikv.releases import release_of
 from quorumquake.cluster.tikv.versions import version_of_tikv
 from quorumquake.cluster.tikv_in_docker import DockerCluster
-from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
-from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
-from quorumquake.harness.campaigns.rounds.outages import reasons_against_turns
+from quorumquake.harness.campaigns.rounds.catalogue import SORTS, reserved_nemeses
+from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
+from quorumquake.harness.campaigns.rounds.deep_run import round_spec
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.ruled_out import describe_ruled_out
 from quorumquake.harness.config.options import DockerOptions
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.history.fault_table import OUTAGE
+from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.nemesis.network_faults import ZoneLoss
@@ -34,14 +34,14 @@ class EngineSurvey(msgspec.Struct, frozen=True):
         engine: the id of the engine.
         nemeses: the wanted nemeses that work there.
         notes: sentences for the user on the other nemeses, and on the configuration of the stores.
-        outages: the names of the outages that are wanted and work there.
+        themes: by the name of each sort, its themes that work there.
         version: the version that its image of TiKV reports.
     """
 
     engine: str
     nemeses: tuple[str, ...]
     notes: tuple[str, ...] = ()
-    outages: tuple[str, ...] = ()
+    themes: dict[str, tuple[str, ...]] = {}
     version: str = ""
 
 
@@ -50,7 +50,7 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
 
     Raises:
         UsageError: the options do not fit together.
-        EnvironmentFailure: no engine answers, or it lacks a nemesis that the user has named.
+        EnvironmentFailure: no engine answers, or the engine lacks a nemesis that the user has named.
     """
     spec = round_spec(sample)
     plan = plan_run(spec)
@@ -62,7 +62,7 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
         plan.cluster.setup.version = version
     notes = list(notes_of([plan.cluster]))
     of_labels = (ZoneLoss.kind,) if spec.docker.topology else ()
-    wanted = sample.given.get("nemesis", (*usual_nemeses(), *of_labels, OUTAGE))
+    wanted = sample.given.get("nemesis", (*usual_nemeses(), *of_labels, *reserved_nemeses()))
     offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
     if "nemesis" in sample.given:
         select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
@@ -71,12 +71,11 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
         reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes) for name in wanted}
         nemeses = tuple(name for name in wanted if not reasons[name])
         notes += [f"no round has {name}: {reason}" for name, reason in reasons.items() if reason]
-    turns = reasons_against_turns(plan, version) if OUTAGE in nemeses else {}
-    outages = tuple(name for name, reason in turns.items() if not reason)
-    notes += describe_ruled_out(sample.given, {name: reason for name, reason in turns.items() if reason})
-    if not outages and OUTAGE in sample.given.get("nemesis", ()):
-        raise UsageError(f"{OUTAGE} needs three replicas or three members of PD, and no upgrade")
-    return EngineSurvey(engine_id, nemeses, tuple(notes), outages, version)
+    notes += describe_ruled_out(sample.given, {sort.name: sort.ruled_out_by for sort in SORTS})
+    offers = {sort.name: sort.offer(msgspec.structs.replace(sample, version=version), plan, nemeses) for sort in SORTS}
+    notes += [note for each in offers.values() for note in each.notes]
+    themes = {name: each.themes for name, each in offers.items() if each.themes}
+    return EngineSurvey(engine_id, nemeses, tuple(notes), themes, version)
 
 
 async def _ask_version(engine: Engine, servers: DockerOptions) -> str:

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 
-from quorumquake.harness.campaigns.tally import Count, Tally
+from quorumquake.harness.campaigns.rounds.older_tallies import TallyBySort, sort_of_older_round
+from quorumquake.harness.campaigns.tally import Count
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import AcceptedAnomaly
-from quorumquake.harness.history.fault_table import OUTAGE
-from quorumquake.reports.rounds import LeftOut
-
-PROGRAMS: Final = "fuzz"  # stands for the workload in a round that runs the programs of ``fuzz``
+from quorumquake.harness.outcomes.rounds import LeftOut
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 FolderName = Annotated[str, msgspec.Meta(pattern=r"^(\w[\w-]*)?\Z")]  # a tally must not lead out of its folder
@@ -23,11 +21,15 @@ class Recipe(msgspec.Struct, frozen=True):
     """What the search has drawn for one round.
 
     Attributes:
+        workload: the name of the workload, or a word for the trials of a round that has no workload.
         seed: the seed of the run. It decides the settings of the stores, and the times and triggers of the faults.
         options: the drawn options of ``quorumquake run``, as a user would write them.
         workload_options: the drawn options of the workload.
-        focus: the only kind of Raft fault in a focused round, or the name of its outage; otherwise empty.
+        theme: names what the round's sort has built the round around, and only that sort interprets the name. Other
+            code prints it, and keeps the workload and the nemeses of such a round together.
         without: the kinds of steps that its programs leave out, because of known bugs.
+        sort: the name of the sort that carries the round out.
+        purpose: a sentence for the user on why the search has drawn this round; usually empty.
     """
 
     workload: str
@@ -35,12 +37,14 @@ class Recipe(msgspec.Struct, frozen=True):
     nemeses: tuple[str, ...] = ()
     options: dict[str, Any] = {}
     workload_options: dict[str, Any] = {}
-    focus: str = ""
+    theme: str = msgspec.field(default="", name="focus")  # the name in JSON is released
     without: tuple[str, ...] = ()
+    sort: str = ""
+    purpose: str = ""
 
     def choices(self) -> list[str]:
         """Return the drawn options as phrases, such as ``--commit async`` and ``accounts=40``."""
-        phrases = [f"({'' if OUTAGE in self.nemeses else 'only '}{self.focus})"] if self.focus else []
+        phrases = []
         for name, value in self.options.items():
             if isinstance(value, bool):
                 phrases.append(f"--{name}" if value else f"no --{name}")
@@ -87,30 +91,29 @@ class Round(msgspec.Struct):
     states: list[str] = []
     has_failpoints: bool = False
 
+    def __post_init__(self) -> None:
+        """Name the sort of a round from an older tally."""
+        recipe = self.recipe
+        if not recipe.sort:
+            sort = sort_of_older_round(recipe.workload, recipe.nemeses, recipe.theme)
+            self.recipe = msgspec.structs.replace(recipe, sort=sort)
+
     @property
     def has_verdict(self) -> bool:
         """Whether the round is valid or has an anomaly."""
         return self.code in (ExitCode.VALID, ExitCode.ANOMALY)
 
 
-class RoundsTally(Tally):
+class RoundsTally(TallyBySort):
     """Everything that ``--resume`` needs to continue a search. ``drawn`` also counts the rounds that never ended.
 
     Attributes:
-        nemeses: the nemeses from which it drew last.
-        outages: the names of the outages that take turns.
-        outages_drawn: how many of the drawn rounds have one.
-        follow_ups: for the label of a broken rule, the numbers of the rounds that were drawn to show its harm.
-        banks_added: how many rounds were drawn to give the bank its share of the time.
-        left_out: the triggers of known bugs that it does not draw.
+        nemeses: the nemeses from which the search drew last.
+        left_out: the triggers of known bugs that the search does not draw.
     """
 
     rounds: list[Round] = msgspec.field(default_factory=list)
     nemeses: tuple[str, ...] = ()
     search: Literal["rounds"] = "rounds"
     schema_version: Literal[1] = 1
-    outages: tuple[str, ...] = ()
-    outages_drawn: int = 0
-    follow_ups: dict[str, list[int]] = msgspec.field(default_factory=dict)
-    banks_added: Count = 0
     left_out: list[LeftOut] = msgspec.field(default_factory=list)

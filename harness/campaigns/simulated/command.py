@@ -22,11 +22,14 @@ from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_SIMULAT
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import RUN
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
+from quorumquake.harness.outcomes.simulated import SearchSummary
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.many_runs import RunOutcome
-from quorumquake.reports.search import LiveSearch, SearchSummary, search_overview, search_text
+from quorumquake.reports.search import LiveSearch, search_overview, search_screen, search_text
+from quorumquake.reports.search_overview import write_search_page
+from quorumquake.reports.wording import planned_faults
 
 _RUNS: Final = 1000  # if neither --runs nor --time-limit nor --until-found limits the search
 
@@ -64,7 +67,7 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
             return run_trials({"": trial}, reporter, lambda *_: None)[""]
 
         base = search.base
-        say(f"exploring {base.workload}, seed {base.seed}, faults: {', '.join(base.nemesis) or 'none'}")
+        say(f"exploring {base.workload}, seed {base.seed}, {planned_faults(base.nemesis, details=options.details)}")
         codes = []
         try:
             with LiveSearch(tally.summary) as live:
@@ -78,9 +81,13 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
         say("interrupted")
         codes.append(ExitCode.INTERRUPTED)
     code = worst_code([*codes, tally.code])
-    show(as_json(tally.summary) if options.format == "json" else search_text(tally.summary))
-    write_for_ci(search_overview(tally.summary, code).outcomes(), junit_file)
-    return code
+    summary, overview = tally.summary, search_overview(tally.summary, code)
+    page = write_search_page(overview) if folder else ""
+    if options.format == "json":
+        show(as_json(summary))
+    else:
+        show(search_text(summary) if options.details else search_screen(summary, code, page))
+    return write_for_ci(overview.outcomes(), junit_file, code)
 
 
 def _checked_search(tally: SimulatedTally, out: Mapping[str, str]) -> RunSearch:

@@ -15,7 +15,7 @@ from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import WorkloadOption
 from quorumquake.harness.core.rng import Stream, Streams
-from quorumquake.harness.run.fault_planning import outage_limit_s
+from quorumquake.harness.run.fault_planning import needed_limit_s
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 GENERATION: Final = 50  # runs that are drawn before their results steer the search; they can run in parallel
@@ -62,7 +62,7 @@ class RunSearch:
     def __init__(self, base: RunSpec, fixed: frozenset[str], states: set[tuple[str, int]], parents: list[int]) -> None:
         self.base = base
         self._streams = Streams(base.seed).below("search")
-        self._least_s = outage_limit_s(base, base.nemesis)
+        self._least_s = needed_limit_s(base, base.nemesis)
         self._states = states
         self._parents = parents
         choices = {name: values for name, values in _SETTINGS.items() if name not in fixed}

@@ -12,7 +12,7 @@ import msgspec
 from quorumquake.harness.campaigns.tally import Count, Tally
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.history.run_folder import REPORT, SCENARIO
-from quorumquake.reports.search import SearchSummary
+from quorumquake.harness.outcomes.simulated import SearchSummary
 
 
 class SmallestRun(msgspec.Struct):

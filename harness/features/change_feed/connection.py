@@ -81,7 +81,7 @@ class FeedConnection:
         return ts
 
     async def note_safe_point(self) -> None:
-        """If other programs may collect garbage, record how far they may have come. Raises StoreError."""
+        """If other programs may collect garbage, record their highest possible safe point. Raises StoreError."""
         if self._others_may_collect and (ts := await self.store.highest_safe_point()) > self._safe_point:
             self._safe_point = ts
             self.record.add(SafePoint(ts))

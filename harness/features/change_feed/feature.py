@@ -27,6 +27,7 @@ from quorumquake.harness.features.change_feed.service_safe_point import NOTE, Se
 from quorumquake.harness.features.change_feed.store import RecordedStore, Recording
 from quorumquake.harness.features.change_feed.subscriber import Subscriber
 from quorumquake.harness.history.run_folder import FEED, RunFolder
+from quorumquake.harness.tested_system import system_of
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
 POLL_NS: Final = 100 * MILLISECOND
@@ -49,10 +50,7 @@ class FeedWatch(Feature):
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
-        if spec.target:
-            raise UsageError("--change-feed does not work with --target: the service has transactions of its own")
-        if spec.uses_sql:
-            raise UsageError("--change-feed is for TiKV, not for an SQL database: omit it")
+        system_of(spec).require_tikv("--change-feed")
         if not traits_of(workload).has_transactions:
             raise UsageError(f"--change-feed is for transactions, and the workload {spec.workload} has none")
         if "pipelined" in (spec.commit, *(op.modes.get("commit") for op in spec.operations or ())):

@@ -140,7 +140,7 @@ class Follower:
         return reason
 
     async def _record_messages(self, piece: Piece, subscription: Subscription, silence_s: float) -> str:
-        """Record messages until one has an error, and return that. Raises StoreError and TimeoutError."""
+        """Record messages until one has an error, and return that error. Raises StoreError and TimeoutError."""
         numbers = itertools.count()
         while True:
             for message in await _next_messages(subscription, SILENCE_S if piece.has_resolved else silence_s):

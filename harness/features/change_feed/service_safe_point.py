@@ -29,14 +29,14 @@ class ServiceSafePoint:
         self._request: asyncio.Task[int] | None = None
 
     async def move_to(self, ts: int) -> None:
-        """Set it, with a new lifetime. Raises StoreError, or FeedStuck if PD refuses."""
+        """Set the service safe point to ``ts``, with a new lifetime. Raises StoreError, or FeedStuck if PD refuses."""
         self._ts = ts
         self._request = asyncio.create_task(self._store.hold_garbage(self._service, ts, LIFETIME_S))
         if (lowest := await shield(self._request)) > ts:
             raise FeedStuck(f"PD has refused the service safe point {ts}, because garbage collection is at {lowest}")
 
     async def drop(self) -> None:
-        """Drop it if it may be set."""
+        """Remove the service safe point from PD, if a request may have set it."""
         if self._request is None:
             return
         await asyncio.gather(shield(self._request), return_exceptions=True)  # a late request would set it again

@@ -24,11 +24,11 @@ from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import AddedFaults, CheckCase, Feature, NemesisOps, Phase, Settings
-from quorumquake.harness.features.deep.padding import refuse_without_store
 from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds, SafePoint, WithCollection, collect
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.fault_table import TABLE
 from quorumquake.harness.history.history import History
+from quorumquake.harness.tested_system import system_of
 from quorumquake.nemesis.registry import ALL, DEEP
 from quorumquake.nemesis.schedule_builder import ElectionTimes
 from quorumquake.workloads.parts.base import TxnWorkload
@@ -104,7 +104,7 @@ class Deep(Feature):
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
-        refuse_without_store(spec, "--deep")
+        system_of(spec).require_tikv("--deep")
         if not spec.cluster_choice.owned:
             others = " ".join(f"--{name} {MIXED}" for name in ("value-size", *_MODES))
             raise UsageError(

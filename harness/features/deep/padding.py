@@ -21,11 +21,11 @@ from quorumquake.cluster.api.raw import RAW_SCAN_LIMIT, RawAnswer, RawPair, is_r
 from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.core.op import READBACK, SAFE_POINT, UNCONFIRMED_TS, Op
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.history import History
+from quorumquake.harness.tested_system import system_of
 from quorumquake.workloads.parts.registry import traits_of
 
 HEADER: Final = 4  # bytes
@@ -160,7 +160,7 @@ class LongValues(Feature):
         return bool(spec.padded_to)
 
     def refuse(self, workload: Workload) -> None:
-        refuse_without_store(self.spec, "--value-size")
+        system_of(self.spec).require_tikv("--value-size")
 
     def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
         return cast("Store", PaddedStore(store, Padding(self.spec.padded_to)))
@@ -186,11 +186,3 @@ class LostValues(Feature):
         if op.f == READBACK and not self.spec.cluster_choice.owned:  # older versions did not ask for the safe point
             return True
         return traits_of(workload).may_be_collected(history, op)
-
-
-def refuse_without_store(spec: RunSpec, option: str) -> None:
-    """Raise a UsageError if the clients of the run do not use TiKV themselves, as the option needs."""
-    if spec.target:
-        raise UsageError(f"{option} does not work with --target: the service has transactions of its own")
-    if spec.uses_sql:
-        raise UsageError(f"{option} is for TiKV, not for an SQL database: omit it")

@@ -130,7 +130,7 @@ async def collect(store: CollectsGarbage, op: Op) -> Op:
 
 
 class Interleaved(Wrapper, ABC):
-    """Adds operations of the nemesis to a phase, one at a time, as long as it lasts. They need their own thread."""
+    """Adds operations of the nemesis, one at a time, until the phase ends. The operations need their own thread."""
 
     def __init__(self, phase: Generator, f: str) -> None:
         super().__init__(phase)

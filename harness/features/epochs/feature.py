@@ -38,7 +38,7 @@ _FINDING: Final = 500  # characters
 
 
 class Epochs(Feature):
-    """Lets a run go on in epochs once it is long enough. It is the ``Runtime`` of the chain."""
+    """Lets a long run go on in epochs. This feature is also the ``Runtime`` of the chain of epochs."""
 
     def refuse(self, workload: Workload) -> None:
         if self.spec.epoch_size and self.settings.why_no_epochs:

@@ -31,15 +31,15 @@ from quorumquake.harness.features.settling.record import ProbeRecord
 from quorumquake.harness.features.settling.steps import settle
 from quorumquake.harness.features.settling.surroundings import FaultWatch, KeyWatch
 from quorumquake.harness.features.settling.watch import Watch
-from quorumquake.harness.history.fault_table import OUTAGE
+from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import PROBES, RunFolder, open_regular
-from quorumquake.nemesis.registry import CHURN, RAFT
 from quorumquake.workloads.parts.registry import prefix_of
 
 
 def _watches(spec: RunSpec) -> bool:
     """Return whether probes run beside the workload, and not only after it."""
-    return spec.probes or OUTAGE in spec.nemesis
+    return spec.probes or needs_setup(spec.nemesis, Setup.PROBES)
 
 
 class Settling(Feature):
@@ -65,7 +65,7 @@ class Settling(Feature):
     # The run.
 
     def join(self) -> bool:
-        if not (_watches(self.spec) or self.settings.settles or {RAFT, CHURN} & {*self.spec.nemesis}):
+        if not (_watches(self.spec) or self.settings.settles or needs_setup(self.spec.nemesis, Setup.SETTLING)):
             return False
         if not self.spec.simulated:
             from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415 (a check loads no client)

@@ -25,7 +25,7 @@ _LAST_TRIES_NS: Final = 10 * SECOND  # after the bound, in which a request to an
 async def wait_until_settled(
     look: Callable[[], Awaitable[list[str]]], patience_s: float, is_hopeless: Callable[[], bool] = bool
 ) -> list[str]:
-    """Call ``look`` until it returns no obstacle, or their number has not fallen for a long time; return the last."""
+    """Wait until ``look`` finds no obstacle, or their number has not fallen for ``patience_s``. Return those left."""
     clock = asyncio.get_running_loop()
     fewest = math.inf
     deadline = math.inf

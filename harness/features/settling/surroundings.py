@@ -12,7 +12,6 @@ from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import INVOKE, OK, REQUESTS, Op
 from quorumquake.harness.core.probes import Conditions
 from quorumquake.nemesis.active_faults import ActiveFault
-from quorumquake.nemesis.effects import Dead, Filled, Lagging, Paused, Severed, Slowed, Stalled, Unreachable
 from quorumquake.workloads.parts.registry import traits_of
 
 MOST_KEYS: Final = 64  # of each sort: the workload's first ones, those that it wrote last, and those that fail
@@ -38,7 +37,7 @@ class FaultWatch:
         return any(f.startswith("start-") for f, _ in self._under_way)
 
     def conditions(self, in_force: Iterable[ActiveFault], maybe_in_force: Iterable[ActiveFault]) -> Conditions:
-        """Return the conditions since the last call. Each effect that this method does not know is an excuse."""
+        """Return the conditions since the last call. An effect that does not state its harm is an excuse."""
         gone: set[str] = set()
         weak: set[str] = set()
         cuts: set[tuple[str, str]] = set()
@@ -46,17 +45,12 @@ class FaultWatch:
         self._seen.clear()
         for fault in in_force:
             for effect in fault.effects:
-                match effect:
-                    case Dead(damage=None) | Paused() | Stalled():
-                        gone.add(effect.node)
-                    case Slowed() | Filled() | Lagging():
-                        weak.add(effect.node)
-                    case Unreachable():
-                        weak.update(effect.nodes)
-                    case Severed():
-                        cuts.update(effect.cut.links)
-                    case _:
-                        excuses.add(fault.kind)
+                if (harm := effect.harm) is None:
+                    excuses.add(fault.kind)
+                else:
+                    gone.update(harm.gone)
+                    weak.update(harm.weak)
+                    cuts.update(harm.cuts)
         return Conditions(tuple(sorted(gone)), tuple(sorted(weak)), tuple(sorted(cuts)), tuple(sorted(excuses)))
 
 

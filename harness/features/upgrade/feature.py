@@ -48,7 +48,7 @@ class Upgrade(Feature):
         return bool(spec.upgrade_to and spec.docker)
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
-        """Spread the steps evenly over the main phase. Raises UsageError if it is too short for them."""
+        """Spread the steps evenly over the main phase. Raises UsageError if that phase is too short."""
         count = len(topology.servers)
         limit_ns = self.spec.time_limit_ns
         least_s = (count + 1) * (STEP_NS + BETWEEN_NS) // SECOND

@@ -26,9 +26,9 @@ import numpy as np
 from quorumquake.harness.core.op import FAIL, FINAL, INFO, INVOKE, NEMESIS, OK, READ, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import NEMESIS_CODE, TYPE_CODES
-from quorumquake.harness.history.foreign_faults import is_of_fault
 from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.importers import words
+from quorumquake.harness.history.importers.faults import is_of_fault
 from quorumquake.harness.history.importers.names import SKIP, Given
 from quorumquake.harness.history.importers.records import ENCODER, GAPS, NO_TIMES, UNSET, Syntax, is_transaction
 from quorumquake.harness.history.importers.survey import SECONDS, Draft, FirstPass, is_pair, may_have_key

@@ -16,8 +16,8 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, READ, Op, OpType
-from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE
-from quorumquake.harness.history.format import FIELDS, Block, ints, make_block
+from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, Chunk
+from quorumquake.harness.history.format import FIELDS, Block, GoReader, ints, make_block
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.names import role_of
 from quorumquake.harness.history.source import Source
@@ -173,6 +173,11 @@ class Plain:
             time = int(block.time[-1])
             yield block
         self.add_assumptions(source, has_gaps=has_gaps, is_untimed=is_untimed)
+
+    def native_chunks(self, source: Source, run: GoReader) -> list[Chunk] | None:
+        """Return None: the Go reader knows only the syntaxes in ``plain_files``."""
+        del source, run
+        return None
 
     def _block(self, ops: Sequence[Op], records: RecordBlock, asked: dict[Any, Any]) -> Block:
         try:

@@ -11,6 +11,8 @@ const ROW_HEIGHT = 15;
 const FAULT_ROWS = 24;
 const LEVELS = 3; // of bands that overlap in one row
 const HUES = [210, 150, 275, 45, 185, 325, 95, 240];
+const NARROW = 480; // a chart below this width has less room for the names of rows
+const LONGEST_ROW_NAME = 10; // characters that fit beside a wide chart
 const NO_NODE = "cluster";
 
 /** @param {Data} data @param {View} view @param {number} width @returns {Layout} */
@@ -19,7 +21,7 @@ export function arrange(data, view, width) {
   const layout = {
     width,
     height: AXIS_HEIGHT,
-    left: width < 480 ? 58 : 72,
+    left: width < NARROW ? 58 : 72,
     headings: [],
     rows: [],
     bands: [],
@@ -138,6 +140,7 @@ function addLeaders(layout, data, view) {
       form: /** @type {const} */ ("solid"),
       faded: Boolean(view.node) && node !== view.node,
     }));
-    addRow(layout, group, bands);
+    const isTight = layout.width < NARROW || group.length > LONGEST_ROW_NAME;
+    addRow(layout, isTight ? group.replace("region ", "r") : group, bands);
   }
 }

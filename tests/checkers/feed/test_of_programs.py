@@ -7,7 +7,7 @@ from quorumquake.checkers.store.programs import judge
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.steps import FeedEvent, FeedStream
-from quorumquake.reports.fuzz_result import FuzzResult
+from quorumquake.harness.outcomes.fuzz import FuzzResult
 from tests.support.programs import carry_out, program_of
 
 READY, END = FeedEvent("initialized"), FeedEvent("resolved", ts=9)

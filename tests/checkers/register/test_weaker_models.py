@@ -306,3 +306,24 @@ def test_repeated_values_of_one_key_do_not_hide_anomalies_of_another():
     verdict = judge(world.do(2, "write", [2, 50]).do(2, "read", [2, None]).ops)
     assert broken(verdict) - {"eventual"} == {"read-your-writes", "causal", "sequential", "linearizable"}
     assert verdict.models["monotonic-reads"] == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "reason"),
+    [
+        (["start-partition"], ["settle"], "a fault was not healed"),
+        (["start-partition"], ["heal-all", "settle"], "no read began after"),
+        (["start-partition", "heal-all"], ["settle"], "further steps on the cluster"),
+        ([], ["settle"], "further steps on the cluster"),
+    ],
+)
+def test_a_step_of_the_harness_is_not_called_an_unhealed_fault(before, after, reason):
+    world = Registers().do(0, "write", 1).do(1, "read", None).do(0, "write", 2)
+    for name in before:
+        world.nemesis(name)
+    world.do(1, "read", 2)
+    for name in after:
+        world.nemesis(name)
+    verdict = judge(world.ops)
+    assert verdict.models["eventual"] == "unknown"
+    assert reason in verdict.note

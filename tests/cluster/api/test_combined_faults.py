@@ -5,7 +5,7 @@ import inspect
 
 import pytest
 
-from quorumquake.cluster.api import CombinedFaults, Evidence, Faults
+from quorumquake.cluster.api import Capability, CombinedFaults, Evidence, Faults
 from quorumquake.harness.core.errors import UsageError
 
 METHODS = [name for name, _ in inspect.getmembers(Faults, inspect.iscoroutinefunction) if name != "look"]
@@ -49,3 +49,13 @@ def test_the_methods_of_a_subclass_count_as_capabilities():
         pause = Part.echo
 
     assert [name for name, each in Own(Part("kill")).capabilities().items() if each.available] == ["kill", "pause"]
+
+
+def test_a_part_brings_an_ability_of_its_own():
+    part = Part("shake")
+    vars(part).update(offered=lambda: {"shake": Capability.unless("no springs")}, springs=0)
+    faults = CombinedFaults(None, Part("kill"), part)
+    assert asyncio.run(faults.shake("n1")).measured == {"part": part, "args": ("n1",)}
+    assert faults.capabilities()["shake"] == Capability(False, "no springs")
+    assert not hasattr(faults, "springs")
+    assert not hasattr(CombinedFaults(Part()), "shake")

@@ -58,15 +58,17 @@ def test_the_spare_store_takes_only_replicas_whose_region_keeps_its_placement(pl
     assert [each.id for each in replicas if spare.can_take(each, replicas)] == sources
 
 
-def test_the_run_waits_until_pd_has_spread_the_replicas():
+@pytest.mark.parametrize("at_first", [(1, 2, 3), (1, 2, 3, 4)], ids=["before a move", "in the middle of a move"])
+def test_the_run_waits_until_pd_has_spread_the_replicas(at_first):
     all_stores = stores("a1", "a2", "b1", "c1")
-    answers = [(1, 2, 3), (1, 3, 4)]
+    answers = [at_first, (1, 3, 4)]
 
     async def regions():
         holders = answers.pop(0)
         return [PdRegion(1, b"", b"", holders, 1, True, holders)]
 
     api = SimpleNamespace(location_keys=["zone", "host"], regions=regions, stores=lambda: asyncio.sleep(0, all_stores))
+    api.replicas = lambda: asyncio.sleep(0, 3)
     facts = asyncio.run(labelled.wait_for_spread(api, Labels({}, api.location_keys, zone_key="zone"), print))
     assert facts == {"replicas_in_zones": {"1, 1, 1": 1}}
 

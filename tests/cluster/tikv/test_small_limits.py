@@ -9,7 +9,8 @@ from quorumquake.cluster.tikv.layout import layer_named
 from quorumquake.cluster.tikv.settings import each_setting
 from quorumquake.cluster.tikv.store_setup import StoreSetup
 from quorumquake.harness.campaigns.real_shrink.variants import options_in_docker, simpler_values
-from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
+from quorumquake.harness.campaigns.rounds.deep_run import round_spec
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError

@@ -24,9 +24,9 @@ seeds = "1-4"
 options = {time-limit = "1s"}
 """
 COMMANDS: Final = (
-    "run register --seeds 1-4 --time-limit 1s --nemesis none --junit junit.xml --format json",
-    "run register --repeat 3 --time-limit 1s --nemesis none",
-    "gate gate.toml --junit junit.xml",
+    "run register --seeds 1-4 --time-limit 1s --nemesis none --junit junit.xml --format json --details",
+    "run register --repeat 3 --time-limit 1s --nemesis none --details",
+    "gate gate.toml --junit junit.xml --details",
     "guarantees --only transfers,timestamps",
     "explore append --runs 10 --time-limit 5s",
     "soak --runs 10",

@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.run.server_exits import ServerExits
-from quorumquake.harness.campaigns.fuzz.crashes import crash_finding
+from quorumquake.harness.campaigns.fuzz.crashes import breakdown_finding
 from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
-from quorumquake.harness.campaigns.fuzz.watched import describe_exit
+from quorumquake.harness.campaigns.fuzz.watched import Breakdown, describe_exit
 from quorumquake.harness.campaigns.rounds.summary import summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.check.findings import anomalies_by_sort, findings_of
@@ -22,9 +22,11 @@ from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.reports.ci_output import junit
 from quorumquake.reports.fuzz import outcomes_of
-from quorumquake.reports.fuzz_result import FuzzResult
-from quorumquake.reports.many_runs import RunOutcome, junit, runs_text
+from quorumquake.reports.many_runs import runs_text
 from quorumquake.reports.rounds import rounds_overview, rounds_text
 from tests.support.programs import program_of
 
@@ -74,7 +76,9 @@ def run_with(*exits):
 def fuzz_with(*exits, has_program, entries=()):
     result = FuzzResult("docker", 1, ".", "unknown", [], crashes=list(map(describe_exit, exits)))
     if has_program:
-        result.findings = [replace(crash_finding(program_of("1 put a"), exits[0], 2, 2), folder="finding-1")]
+        result.findings = [
+            replace(breakdown_finding(program_of("1 put a"), Breakdown(exits[0]), 2, 2), folder="finding-1")
+        ]
     result.conclude(entries, client_ended=False)
     return result
 
@@ -139,8 +143,9 @@ def test_a_summary_begins_with_a_line_for_each_finding_and_the_new_ones_come_fir
         findings_of(run_with(exit_of(1, long_dump(1)))),
         [stale],
     )
-    text = rounds_text(summary)
-    assert [" ".join(line.split()) for line in text.splitlines()[1:8]] == [
+    text = rounds_text(summary, details=True)
+    lines = text.partition("(exit code 1)\n")[2].splitlines()
+    assert [" ".join(line.split()) for line in lines[:7]] == [
         "new: stale-read, in 2 rounds",
         "resembles a-bug, no fix known",
         "new: server-crash at peer.rs:10: [region *] no peer although…, in 1 round",
@@ -149,6 +154,6 @@ def test_a_summary_begins_with_a_line_for_each_finding_and_the_new_ones_come_fir
         "is a-bug, no fix known",
         "",
     ]
-    assert max(map(len, text.splitlines()[:7])) <= 80
+    assert max(map(len, lines[:7])) <= 80
     assert KNOWN.link in text
     assert len(ET.fromstring(junit(rounds_overview(summary).outcomes())).findall("*/failure")) == 3

@@ -21,10 +21,10 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.steps import EDGES, FAULTS, KINDS, READS
+from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.reports.ci_output import junit
 from quorumquake.reports.fuzz import fuzz_text, outcomes_of, render_fuzz
-from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
 from quorumquake.reports.known import draft_entry
-from quorumquake.reports.many_runs import junit
 from tests.support import properties
 from tests.support.programs import carry_out, program_of
 
@@ -185,7 +185,8 @@ def test_a_known_bug_takes_no_failure_whose_record_does_not_prove_it(monkeypatch
     result.conclude((), client_ended=False, only_new=True)
     assert [(each.match, each.programs, each.exit_code) for each in result.findings] == [("on-c", 2, 0), ("", 1, 1)]
     assert (result.exit_code, result.warnings) == (ExitCode.ANOMALY, [])
-    assert [line.split(":")[0] for line in fuzz_text(result).splitlines()[1:3]] == ["new", "accepted"]
+    lines = fuzz_text(result, details=True).partition("(exit code 1)\n")[2].splitlines()
+    assert [line.split(":")[0] for line in lines[:2]] == ["new", "accepted"]
 
 
 def test_shrinking_that_runs_out_of_time_says_so_in_the_signature():
@@ -313,7 +314,7 @@ def test_our_known_file_covers_a_stuck_call_only_after_an_async_commit_with_an_u
 
 def test_terminal_and_page_have_the_steps():
     result = concluded([finding("0 get a follower; 1 put c; 1 commit async")])
-    rows = [" ".join(line.split()) for line in fuzz_text(result).splitlines()]
+    rows = [" ".join(line.split()) for line in fuzz_text(result, details=True).splitlines()]
     assert {"!1 reader get a from a follower a = 99", "2 T1 put c = 2 ok"} <= set(rows)
     page = render_fuzz(result)
     assert "get a from a follower" in page

@@ -18,6 +18,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.fuzz import fuzz_text
+from quorumquake.reports.pace import paced_say
 from tests.support.programs import program_of
 
 # A delete crashes the server, and then never returns. The "address of PD" is the file that records the crash.
@@ -74,9 +75,9 @@ def clusters(tmp_path, monkeypatch):
     monkeypatch.setattr(session, "make_cluster", make)
     monkeypatch.setattr(session, "build_program", lambda _: client)
     monkeypatch.setattr(command, "announce_notes", lambda _: None)
-    monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.interpreter.go_environment", lambda _: None)
-    for method in ("_choose_steps", "_resolve_locks"):
-        monkeypatch.setattr(session.FuzzSession, method, lambda *_: asyncio.sleep(0))
+    monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.lanes.go_environment", lambda _: None)
+    monkeypatch.setattr(session.FuzzSession, "_choose_steps", lambda *_: asyncio.sleep(0))
+    monkeypatch.setattr(session, "resolve_left_locks", lambda *_: asyncio.sleep(0, []))
     monkeypatch.setattr(search, "draw_programs", lambda *_: PROGRAMS)
     monkeypatch.setattr(crashes, "_EXIT_S", 0)
     monkeypatch.setattr(watched, "_LOOK_EVERY_S", 0.01)
@@ -138,14 +139,36 @@ def test_a_round_starts_no_program_after_its_limit_and_counts_all_that_began(
     assert (result.drawn, result.judged) == (drawn, judged)
 
 
-def test_a_program_with_another_panic_does_not_explain_a_crash():
-    other = ServerExit(1, "kv1", 1, "crash", ["[FATAL] no puts"])
-    assert crashes.shrink_crash(PANIC, PROGRAMS, lambda _: [other], lambda: False) is None
+@pytest.mark.long
+def test_without_a_terminal_progress_waits_for_its_time_but_a_crash_and_a_finding_do_not(clusters, monkeypatch, capsys):
+    monkeypatch.setattr(session, "paced_say", lambda: paced_say(now=lambda: 0))
+    command.run_fuzz(None, {"concurrency": 2})
+    began, crashed, found = capsys.readouterr().err.splitlines()
+    assert (began.split()[0], "kv1" in crashed, found.split()[0]) == ("fuzzing", True, "found:")
+
+
+@pytest.mark.parametrize("typed", [{}, {"details": True}])
+def test_only_details_print_the_cluster(clusters, tmp_path, capsys, typed):
+    (tmp_path / "program.json").write_bytes(msgspec.json.encode(PROGRAMS[0]))
+    command.fuzz(tmp_path / "program.json", {"concurrency": 1, **typed}, None)
+    assert ("\ncluster: " in capsys.readouterr().out) == bool(typed)
+
+
+@pytest.mark.long
+def test_a_program_with_another_panic_does_not_explain_a_crash(clusters, monkeypatch):
+    other, find = ServerExit(1, "kv1", 1, "crash", ["[FATAL] no puts"]), CrashingCluster.find_exits
+
+    async def find_another_later(self, origin_ns):
+        return [PANIC if self is clusters[0] else other for _ in await find(self, origin_ns)]
+
+    monkeypatch.setattr(CrashingCluster, "find_exits", find_another_later)
+    result = command.run_fuzz(None, {"concurrency": 2})
+    assert (result.findings, len(result.loose_crashes()), result.exit_code) == ([], 1, ExitCode.ANOMALY)
 
 
 def test_an_interruption_keeps_the_program_that_has_crashed():
-    ran = []
-    finding = crashes.shrink_crash(PANIC, PROGRAMS[1:], lambda each: ran.append(each) or [PANIC], lambda: bool(ran))
+    ran, crash = [], watched.Breakdown(PANIC)
+    finding = crashes.find_culprit(PROGRAMS[1:], lambda each: ran.append(each) or crash, lambda: bool(ran))
     assert ran == [finding.trace.program] == [PROGRAMS[1]]
     assert finding.partly_shrunk
 

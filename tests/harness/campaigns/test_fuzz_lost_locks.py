@@ -12,7 +12,7 @@ from quorumquake.harness.campaigns.fuzz import calm
 from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.steps import HeldLock
-from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from tests.checkers.store.test_programs import trace_of
 
 LOST = "1 lock b; 2 put b; 2 commit"

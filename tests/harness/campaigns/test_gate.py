@@ -18,9 +18,9 @@ from quorumquake.harness.config.option_types import SEEDS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run import clusters
 from quorumquake.harness.run.plan import make_spec
-from quorumquake.reports.many_runs import RunOutcome
 from tests.support.forked import quorumquake
 
 SHORT = ("--time-limit", "5", "--nemesis", "none")
@@ -99,7 +99,7 @@ def test_a_broken_limit_fails_the_gate_and_is_reported_to_ci(tmp_path):
     assert case.find("failure").get("message") == "A limit was broken"
     assert case.find("failure").get("type") == "broken limit"
     assert "| register, none, seed 1 | broken limit |" in (tmp_path / "summary.md").read_text()
-    assert "1 run: 1 broken limit (exit code 1)" in done.stdout
+    assert "1 run: 1 with a broken limit (exit code 1)" in done.stdout
     assert "anomaly" not in done.stdout
 
 
@@ -217,7 +217,7 @@ def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, 
     options = '[options]\ntime-limit = "3s"'
     text = f'workloads = ["set"]\nnemesis = ["none"]\nseeds = "1"\nknown = "known.toml"\nlimits = {limits}\n{options}'
     Path("gate.toml").write_text(text)
-    assert run_gate(Path("gate.toml"), {}, Path("junit.xml")) == code
+    assert run_gate(Path("gate.toml"), {"details": True}, Path("junit.xml")) == code
     out, err = capsys.readouterr()
     out = " ".join(out.split())
     words = f"{count(panics.count('known'), 'anomaly', 'anomalies')}, accepted until 2099-12-31"
@@ -247,10 +247,10 @@ def test_each_seed_is_a_run(tmp_path):
 
 @pytest.mark.long
 def test_the_summary_explains_what_is_not_valid(tmp_path):
-    done = run(tmp_path, "--seeds", "1-2", "--bug", "skip-write-conflict", "--time-limit", "5")
+    done = run(tmp_path, "--seeds", "1-2", "--bug", "skip-write-conflict", "--time-limit", "5", "--details")
     assert done.returncode == ExitCode.ANOMALY
     first, *rest = done.stdout.splitlines()
-    assert first == "2 runs: 2 anomaly (exit code 1)"
+    assert first == "2 runs: 2 with an anomaly (lost-update) (exit code 1)"
     assert "concurrent transactions updated the same version" in " ".join(" ".join(rest).split())
     assert "bank, seed 2: Anomaly found" in done.stdout
 

@@ -15,9 +15,9 @@ from quorumquake.harness.campaigns import guarantees as command
 from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.registry import FAULTS
-from quorumquake.reports.many_runs import RunOutcome
 from tests.support.forked import quorumquake
 
 

@@ -8,10 +8,13 @@ import pytest
 from quorumquake.harness.campaigns.folders import write_search_report
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.rounds import one_round
+from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
-from quorumquake.harness.campaigns.rounds.draw import draw_next, usual_nemeses
-from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, RoundResult, plan_round
-from quorumquake.harness.campaigns.rounds.outages import TURNS
+from quorumquake.harness.campaigns.rounds.deep_run import DeepRun
+from quorumquake.harness.campaigns.rounds.draw import draw_next
+from quorumquake.harness.campaigns.rounds.one_round import RoundResult
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.sorts.outage import OUTAGES
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
@@ -21,6 +24,8 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.reports.rounds import rounds_text
+from tests.support.released_rounds import only_released_sorts
+from tests.support.rounds import plan_round
 from tests.support.scripted_worker import Scripted
 
 
@@ -37,10 +42,17 @@ def search(folder, rounds, fertile="", *, seed=1, machines=1, corpus=None, tally
     return tally
 
 
+@pytest.fixture
+def released_sorts(monkeypatch):
+    """For tests that count rounds: each later sort would put its own rounds between them."""
+    only_released_sorts(monkeypatch)
+
+
 def rounds_with(nemesis, tally):
     return sum(nemesis in each.recipe.nemeses for each in tally.rounds)
 
 
+@pytest.mark.usefixtures("released_sorts")
 def test_a_search_returns_to_the_nemesis_that_reaches_new_states(tmp_path):
     assert rounds_with("pause", search(tmp_path, 60, "pause")) > 2 * rounds_with("pause", search(tmp_path, 60, "clock"))
 
@@ -54,10 +66,12 @@ def test_a_search_soon_tries_every_workload(tmp_path):
         "append",
         "raw",
         "fuzz",
+        "single requests",
     }
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.usefixtures("released_sorts")
 def test_a_search_soon_tries_raw_with_both_api_versions(tmp_path, seed):
     raw = [each.recipe for each in search(tmp_path, 18, seed=seed).rounds if each.recipe.workload == "raw"]
     assert {each.options["api-version"] for each in raw[:2]} == {1, 2}
@@ -108,8 +122,9 @@ def test_the_bank_has_a_quarter_of_the_time_also_on_many_machines(tmp_path, mach
 
 
 @pytest.mark.parametrize("nemeses", [usual_nemeses(), ("kill",)])
+@pytest.mark.usefixtures("released_sorts")
 def test_outages_leave_the_bank_its_share_and_a_bank_that_cannot_start_leaves_them_theirs(nemeses):
-    tally = RoundsTally(1, None, {}, nemeses=(*nemeses, "outage"), outages=tuple(TURNS))
+    tally = RoundsTally(1, None, {}, nemeses=(*nemeses, "outage"), outages=tuple(OUTAGES))
     for number in range(16):
         recipe = draw_next(tally)
         tally.rounds.append(Round(number, recipe, ExitCode.UNKNOWN, testing_s=90 * (recipe.workload != "bank")))
@@ -208,20 +223,22 @@ def test_the_page_has_the_findings_and_then_the_new_states(tmp_path, last, words
     write_tally(tmp_path, tally)
     page = write_search_report(tmp_path).read_text()
     assert page.index("a read is old") < page.index(words)
-    assert words in rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY))
+    assert words in rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY), details=True)
 
 
 def test_a_round_keeps_its_finding_and_its_folder_if_its_states_cannot_be_read(tmp_path, monkeypatch, capsys):
     finding = Finding("lost-update", "lost-update", "An update was lost.")
 
-    def run_workload(order, scratch):
+    def run_workload(_sort, order, scratch):
         (folder := Path(scratch, "bank", "20260101T000000Z-seed1")).mkdir(parents=True)
         (folder / "history.jsonl").touch()
         return Round(order.number, order.recipe, ExitCode.ANOMALY, [finding])
 
-    monkeypatch.setattr(one_round, "_run_workload", run_workload)
+    monkeypatch.setattr(DeepRun, "run", run_workload)
     monkeypatch.setattr(one_round, "recorded_states", lambda _: 1 / 0)
-    result = one_round.run_round(RoundOrder(1, Recipe("bank", 1, ("kill",), {}), 90, {}, scratch=str(tmp_path)))
+    result = one_round.run_round(
+        RoundOrder(1, Recipe("bank", 1, ("kill",), sort="guided"), 90, {}, scratch=str(tmp_path))
+    )
     assert result.ended.findings == [finding]
     assert b"history.jsonl" in result.archive
     assert "ZeroDivisionError" in capsys.readouterr().err

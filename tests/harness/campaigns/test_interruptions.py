@@ -55,7 +55,7 @@ def test_many_seeds_report_the_anomalies_found_before_the_interruption(tmp_path)
     summary = tmp_path / "summary.md"
     command = ("run", "bank", "--seeds", f"1-{RUNS}", "--junit", "junit.xml", "--format", "json", *SHORT, *BUG)
     github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(summary)}
-    code, output, errors = stop_after(tmp_path, "anomaly", *command, **github)
+    code, output, errors = stop_after(tmp_path, "anomaly", *command, "--details", **github)
     assert code == ExitCode.ANOMALY, errors
     codes = [each["code"] for each in json.loads(output)]
     assert len(codes) == RUNS
@@ -71,11 +71,11 @@ def test_many_seeds_report_the_anomalies_found_before_the_interruption(tmp_path)
 @pytest.mark.long
 def test_a_gate_counts_the_runs_of_the_interrupted_repetition(tmp_path):
     (tmp_path / "gate.toml").write_text(GATE)
-    code, output, errors = stop_after(tmp_path, "valid", "gate", "gate.toml", "--junit", "junit.xml")
+    code, output, errors = stop_after(tmp_path, "valid", "gate", "gate.toml", "--junit", "junit.xml", "--details")
     assert code == ExitCode.INTERRUPTED
     begun = int(ET.parse(tmp_path / "junit.xml").getroot().get("tests"))
     first, second, *_ = output.splitlines()  # what the runs have not reached follows
-    assert first == f"{begun} runs: {begun - 1} valid and 1 interrupted (exit code 130)"
+    assert first == f"{begun} runs: 1 interrupted and {begun - 1} valid (exit code 130)"
     assert second == f"{begun - 1} of {begun} runs ended before the interruption"
     assert f"interrupted in repetition {begun} of {RUNS}" in errors
     assert "budget" not in errors

@@ -8,19 +8,23 @@ import pytest
 
 from quorumquake.checkers.shipped.programs import PROVABLE
 from quorumquake.checkers.shipped.runs import acceptable_findings
+from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
 from quorumquake.harness.campaigns.rounds import one_round
-from quorumquake.harness.campaigns.rounds.draw import draw_next, usual_nemeses
+from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
+from quorumquake.harness.campaigns.rounds.draw import draw_next
 from quorumquake.harness.campaigns.rounds.left_out import TRIGGERS, leave_out_triggers, without_triggers
-from quorumquake.harness.campaigns.rounds.outages import TURNS
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.sorts.outage import OUTAGES
+from quorumquake.harness.campaigns.rounds.sorts.programs import FUZZ
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import summarise_search
-from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, Round, RoundsTally
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.steps import KINDS
+from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.reports.console import as_json
-from quorumquake.reports.fuzz_result import FuzzResult
 from quorumquake.reports.rounds import rounds_overview, rounds_text
 
 
@@ -36,13 +40,13 @@ def test_triggers_name_what_exists():
     for each in TRIGGERS:
         assert set(each.trials) <= set(shipped_findings()[each.finding].drawn_in)
         assert set(each.steps) <= KINDS
-        assert each.outage in ("", *TURNS)
+        assert each.theme in ("", *OUTAGES)
 
 
 def search(version, workload=None, rounds=60, **given):
     """Return the tally of a search whose rounds were all valid, and its first sentences."""
     given = {"version": version, "only-new": True} | {name.replace("_", "-"): value for name, value in given.items()}
-    tally = RoundsTally(3, workload, given, nemeses=usual_nemeses(), outages=tuple(TURNS))
+    tally = RoundsTally(3, workload, given, nemeses=usual_nemeses(), outages=tuple(OUTAGES))
     said = leave_out_triggers(tally)
     for number in range(1, rounds + 1):
         tally.rounds.append(Round(number, without_triggers(draw_next(tally), tally), ExitCode.VALID, testing_s=90))
@@ -67,14 +71,14 @@ def test_the_default_release_keeps_all_that_has_a_proof():
     assert {("pessimistic",), ("fair",)} <= drawn(tally, "locks")
     assert drawn(tally, workload="weak-reads")
     assert (2,) in drawn(tally, "api-version")
-    assert set(TURNS) - set(tally.outages) == {"PD's disk hangs"}
+    assert set(OUTAGES) - set(tally.outages) == {"PD's disk hangs"}
     for each in tally.rounds:
-        assert each.recipe.without == (("read-committed-follower",) if each.recipe.workload == PROGRAMS else ())
+        assert each.recipe.without == (("read-committed-follower",) if each.recipe.workload == FUZZ else ())
 
 
 def test_without_the_option_the_draw_is_unchanged():
     tally, said = search("v7.5.0", only_new=False, rounds=20)
-    plain = RoundsTally(3, None, tally.given, nemeses=usual_nemeses(), outages=tuple(TURNS))
+    plain = RoundsTally(3, None, tally.given, nemeses=usual_nemeses(), outages=tuple(OUTAGES))
     for each in tally.rounds:
         assert draw_next(plain) == each.recipe
         plain.rounds.append(each)
@@ -112,8 +116,8 @@ def test_two_triggers_do_not_bring_each_other_back():
 def test_a_limit_is_left_out_only_of_programs():
     tally, _ = search("v8.5.4", rounds=0)
     both = {"small-limits": "caches,memory-locks"}
-    assert without_triggers(Recipe(PROGRAMS, 1, options=both), tally).options == {"small-limits": "caches"}
-    assert without_triggers(Recipe("bank", 1, options=both), tally).options == both
+    assert without_triggers(Recipe(FUZZ, 1, sort="programs", options=both), tally).options == {"small-limits": "caches"}
+    assert without_triggers(Recipe("bank", 1, sort="guided", options=both), tally).options == both
 
 
 @pytest.mark.parametrize(
@@ -134,16 +138,16 @@ def test_a_trigger_that_the_user_asks_for_stays_and_is_not_called_untested(versi
 
 def test_programs_do_not_get_the_steps_that_are_left_out(monkeypatch, tmp_path):
     asked = []
-    monkeypatch.setattr(one_round.ProgramTrial, "carry_out", lambda trial: asked.append(trial.options) or 1 / 0)
-    recipe = without_triggers(Recipe(PROGRAMS, 1), search("v8.5.4", rounds=0)[0])
-    one_round.run_round(one_round.RoundOrder(1, recipe, 10, {}, scratch=str(tmp_path)))
+    monkeypatch.setattr(ProgramTrial, "carry_out", lambda trial: asked.append(trial.options) or 1 / 0)
+    recipe = without_triggers(Recipe(FUZZ, 1, sort="programs"), search("v8.5.4", rounds=0)[0])
+    one_round.run_round(RoundOrder(1, recipe, 10, {}, scratch=str(tmp_path)))
     assert {"read-committed-follower", "open-reverse-scan"} <= set(asked[0]["without"])
 
 
 def test_terminal_report_and_json_name_what_is_untested(tmp_path):
     tally = msgspec.json.decode(msgspec.json.encode(search("v8.1.2", rounds=2)[0]), type=RoundsTally)
     summary = summarise_search(tmp_path, tally, ExitCode.VALID)
-    for text in (rounds_text(summary), rounds_overview(summary).render("")):
+    for text in (rounds_text(summary, details=True), rounds_overview(summary).render("")):
         assert "tikv#18117, fixed in v7.5.6 and v8.5.2" in " ".join(text.partition("untested")[2].split())
     entries = {each["finding"]: each for each in json.loads(as_json(summary))["left_out"]}
     assert entries["skipped-one-phase-lock"]["fixed_in"] == ["v7.5.6", "v8.5.2"]
@@ -152,7 +156,9 @@ def test_terminal_report_and_json_name_what_is_untested(tmp_path):
 def test_the_list_of_a_search_names_the_bug_that_a_new_finding_resembles(tmp_path):
     label = shipped_findings()["skipped-one-phase-lock"].resemblance(["8.1.2"])
     ended = Round(1, Recipe("weak-reads", 1), ExitCode.ANOMALY, [Finding("outdated-answer", "", "", recognised=label)])
-    text = rounds_text(summarise_search(tmp_path, RoundsTally(1, None, {}, rounds=[ended]), ExitCode.ANOMALY))
+    text = rounds_text(
+        summarise_search(tmp_path, RoundsTally(1, None, {}, rounds=[ended]), ExitCode.ANOMALY), details=True
+    )
     status, like = text.splitlines()[1:3]
     assert status.startswith("new:")
     assert all(words in like for words in ("resembles", "tikv#18117", "v8.5.2"))

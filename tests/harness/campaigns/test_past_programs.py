@@ -8,7 +8,7 @@ from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
 from quorumquake.harness.campaigns.past_bugs import SCENARIOS, unknown_without_sequence
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
-from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.harness.outcomes.trial import RunOutcome
 from tests.support.programs import program_of
 
 

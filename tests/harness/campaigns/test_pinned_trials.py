@@ -8,12 +8,12 @@ import pytest
 from quorumquake.harness.campaigns import soak
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs
 from quorumquake.harness.campaigns.simulated.draw import RunSearch
+from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.real_shrink import ShrinkResult
+from quorumquake.harness.outcomes.rounds import RoundsFinding, RoundsSummary
+from quorumquake.harness.outcomes.simulated import SearchFinding, SearchSummary
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import make_spec
-from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
-from quorumquake.reports.many_runs import RunOutcome
-from quorumquake.reports.real_shrink import ShrinkResult
-from quorumquake.reports.rounds import RoundsFinding, RoundsSummary
-from quorumquake.reports.search import SearchFinding, SearchSummary
 
 
 def digest(trials):

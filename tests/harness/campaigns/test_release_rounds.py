@@ -2,11 +2,13 @@
 
 import pytest
 
-from quorumquake.harness.campaigns.rounds.draw import draw_next, usual_nemeses
-from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, plan_round
-from quorumquake.harness.campaigns.rounds.outages import reasons_against_turns
+from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
+from quorumquake.harness.campaigns.rounds.draw import draw_next
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.sorts.outage import reasons_against_outages
 from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.run.clusters import without_engine
+from tests.support.rounds import plan_round
 
 GIVEN = {"client": "client-go"}
 EXITS = "a store's disk hangs until it exits"
@@ -32,7 +34,7 @@ def limits(tag, **reported):
 
 @pytest.mark.parametrize("tag", ["v7.5.7", "v8.5.4", "v8.5.6"])
 def test_no_store_must_exit_on_a_release_without_that_timeout(tag):
-    assert set(reasons_against_turns(plan("v8.5.7"))) - set(reasons_against_turns(plan(tag))) == {EXITS}
+    assert set(reasons_against_outages(plan("v8.5.7"))) - set(reasons_against_outages(plan(tag))) == {EXITS}
 
 
 @pytest.mark.parametrize("tag", ["v7.5.7", "v8.1.2"])
@@ -41,8 +43,8 @@ def test_a_limit_that_the_release_ignores_is_not_drawn(tag):
 
 
 def test_the_version_of_the_program_counts_and_not_its_tag():
-    assert EXITS in reasons_against_turns(plan("v8.5.4"), "9.0.0-beta.2")
-    assert EXITS not in reasons_against_turns(plan("mine"), "8.5.4")
+    assert EXITS in reasons_against_outages(plan("v8.5.4"), "9.0.0-beta.2")
+    assert EXITS not in reasons_against_outages(plan("mine"), "8.5.4")
     assert "memory-locks" in limits("v8.1.2", version="8.5.4") - limits("mine", version="8.1.2")
 
 

@@ -14,16 +14,12 @@ from quorumquake.checkers.store.programs import Violation
 from quorumquake.cluster.tikv.varied_settings import draw_settings
 from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.campaigns.loop import carry_out
+from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
 from quorumquake.harness.campaigns.rounds.command import limits_of, survey
-from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s, usual_nemeses
-from quorumquake.harness.campaigns.rounds.one_round import (
-    RoundOrder,
-    RoundResult,
-    fault_state,
-    plan_round,
-    round_spec,
-    summarise_run,
-)
+from quorumquake.harness.campaigns.rounds.deep_run import fault_state, round_spec, summarise_run
+from quorumquake.harness.campaigns.rounds.length import next_length_s
+from quorumquake.harness.campaigns.rounds.one_round import RoundResult
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import (
     code_of_rounds,
@@ -44,11 +40,12 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.steps import Program, Step, StepOutcome, Trace
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.harness.run.clusters import settings_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.reports.fuzz_result import FuzzFinding, FuzzResult
 from quorumquake.reports.rounds import rounds_text
+from tests.support.rounds import draw_in_turn, plan_round
 from tests.support.scripted_worker import Scripted
 
 POOL = ("partition", "kill", "pause", "clock", "requests", "raft", "churn")
@@ -57,8 +54,8 @@ BANK = Recipe("bank", 1)
 
 def recipes(tally, nemeses=POOL, number=400):
     """The first rounds that have no focus, programs or raw keys."""
-    drawn = (draw_recipe(tally, each, nemeses) for each in range(3 * number))
-    return list(islice((each for each in drawn if each.workload not in ("fuzz", "raw") and not each.focus), number))
+    drawn = (draw_in_turn(tally, each, nemeses) for each in range(3 * number))
+    return list(islice((each for each in drawn if each.workload not in ("fuzz", "raw") and not each.theme), number))
 
 
 @pytest.mark.parametrize(
@@ -66,13 +63,13 @@ def recipes(tally, nemeses=POOL, number=400):
     [(None, {"version": "v8.1.0"}, 2), ("bank", {}, 0), (None, {"commit": "async"}, 0), (None, {"nemesis": POOL}, 0)],
 )
 def test_some_rounds_run_programs_unless_the_user_has_chosen_the_load(workload, given, rounds):
-    drawn = [draw_recipe(RoundsTally(1, workload, given), each, POOL).workload for each in range(1, 13)]
+    drawn = [draw_in_turn(RoundsTally(1, workload, given), each, POOL).workload for each in range(1, 13)]
     assert drawn.count("fuzz") == rounds
 
 
 def focused(given, nemeses=None, seed=1):
-    drawn = (draw_recipe(RoundsTally(seed, None, given), each, nemeses or usual_nemeses()) for each in range(1, 16))
-    return {each.focus: each for each in drawn if each.focus}
+    drawn = (draw_in_turn(RoundsTally(seed, None, given), each, nemeses or usual_nemeses()) for each in range(1, 16))
+    return {each.theme: each for each in drawn if each.theme}
 
 
 def test_each_focus_comes_in_turn_and_repeats_only_its_kind(tmp_path, monkeypatch):
@@ -306,10 +303,12 @@ def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
     def no_engine(order):
         raise EnvironmentFailure("no engine")
 
-    first, twin = (Scripted(lambda _: EngineSurvey("a", ("kill", "clock"), version="8.5.7")) for _ in range(2))
-    other = Scripted(lambda _: EngineSurvey("b", ("kill", "pause"), version="8.5.4"))
+    themes = {"outage": ("frozen", "dead")}
+    first, twin = (Scripted(lambda _: EngineSurvey("a", ("kill", "clock"), (), themes, "8.5.7")) for _ in range(2))
+    other = Scripted(lambda _: EngineSurvey("b", ("kill", "pause"), (), {"outage": ("dead", "full")}, "8.5.4"))
     machines, common = survey([Scripted(no_engine), first, twin, other], None)
-    assert (machines, common.nemeses, common.outages, common.version) == ([first, other], ("kill",), (), "8.5.4")
+    assert (machines, common.nemeses, common.version) == ([first, other], ("kill",), "8.5.4")
+    assert common.themes == {"outage": ("dead",)}
     with pytest.raises(EnvironmentFailure, match="no engine"):
         survey([Scripted(no_engine)], None)
 
@@ -333,6 +332,7 @@ def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
         ("--resume .", TALLY),
         ("--resume damaged", TALLY),
         ("--resume old --nemesis kill --staleness 2s --version v9.0.0", "--version differs"),
+        ("--resume newer", "unknown sort storm"),
         ("scans --resume old --nemesis kill --staleness 2s", "scans differs"),
     ],
 )
@@ -340,6 +340,9 @@ def test_wrong_input_is_refused_before_anything_starts(tmp_path, monkeypatch, wo
     monkeypatch.chdir(tmp_path)
     (tmp_path / "old").mkdir()
     write_tally(tmp_path / "old", RoundsTally(1, None, {"nemesis": ("kill",), "staleness": 2.0}))
+    (tmp_path / "newer").mkdir()
+    of_newer_version = Round(1, Recipe("storm", 1, sort="storm"), ExitCode.VALID)
+    write_tally(tmp_path / "newer", RoundsTally(1, None, {}, 1, [of_newer_version]))
     (tmp_path / "damaged").mkdir()
     (tmp_path / "damaged" / TALLY).write_text("{}")
     with pytest.raises(UsageError, match=named):

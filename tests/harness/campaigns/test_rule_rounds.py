@@ -4,9 +4,14 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.folders import drafted_entries, open_anomalies, write_search_report
-from quorumquake.harness.campaigns.rounds.draw import draw_next, usual_nemeses
-from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, plan_round, round_spec, summarise_run
-from quorumquake.harness.campaigns.rounds.summary import code_of_search, deserves_folder, summarise_search
+from quorumquake.harness.campaigns.rounds.catalogue import sort_of
+from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
+from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
+from quorumquake.harness.campaigns.rounds.draw import draw_next
+from quorumquake.harness.campaigns.rounds.groups import deserves_folder
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.source import Rounds
+from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.core.errors import ExitCode
@@ -19,8 +24,10 @@ from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.run import Finished
 from quorumquake.reports.rounds import rounds_overview, rounds_text
 from tests.support.broken_rules import FORGOTTEN, broken, rules_with
+from tests.support.rounds import plan_round
+from tests.support.scripted_worker import Scripted
 
-PARENT = Recipe("scans", 7, ("raft",), {"commit": "async"})
+PARENT = Recipe("scans", 7, ("raft",), {"commit": "async"}, sort="guided")
 KNOWN = replace(FORGOTTEN, recognised=shipped_findings()["forgotten-lock"].match([]))
 OF_BANK = Round(0, Recipe("bank", 1), ExitCode.UNKNOWN, testing_s=90)  # so that no round of the bank is due
 
@@ -73,9 +80,20 @@ def test_a_new_rule_gets_three_variants_also_across_a_resume(tmp_path):
     assert drawn(tally, 9) == drawn(search_after(KNOWN), 9) == drawn(search_after(), 9)
 
 
+def test_the_variant_of_a_focused_round_in_an_older_tally_is_focused_and_says_why_it_was_drawn(tmp_path, capsys):
+    tally = search_after(broken("safe-ts"), workload="register")
+    tally.rounds[0].recipe = Recipe("register", 7, ("raft",), theme="raft-kill")
+    write_tally(tmp_path, tally)
+    order = Rounds(tmp_path, read_tally(tmp_path, RoundsTally), 90, ()).draw(Scripted(None)).args[0]
+    assert (order.recipe.sort, order.recipe.theme, order.recipe.seed) == ("focused", "raft-kill", 7)
+    said = capsys.readouterr().err
+    assert "(only raft-kill)" in said
+    assert "broken rule safe-ts" in said
+
+
 def test_variants_keep_what_the_user_has_fixed():
     tally = search_after(broken(), workload="scans", given={"read-from": "stale"}, nemeses=("raft",))
-    assert drawn(tally, 3) == [PARENT] * 3
+    assert [replace(each, purpose="") for each in drawn(tally, 3)] == [PARENT] * 3
 
 
 def test_a_variant_with_the_bank_does_not_inherit_the_longest_tick():
@@ -97,7 +115,7 @@ def test_an_anomaly_counts_as_harm_only_beside_the_broken_rule(tmp_path, again, 
     tally.rounds.append(Round(2, drawn(tally, 1)[0], ExitCode.ANOMALY, findings))
     drawn(tally, 5)
     assert len(tally.follow_ups["one-vote"]) == variants
-    assert words in rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY))
+    assert words in rounds_text(summarise_search(tmp_path, tally, ExitCode.ANOMALY), details=True)
 
 
 @pytest.mark.usefixtures("no_engine")
@@ -107,7 +125,8 @@ def test_an_anomaly_counts_as_harm_only_beside_the_broken_rule(tmp_path, again, 
 )
 def test_only_rounds_that_record_get_the_options(nemesis, asks, expected):
     given = {"client": "client-go", "broken-rules": "fail", "record-messages": asks}
-    spec = round_spec(RoundOrder(1, Recipe("bank", 1, (nemesis,)), 90, given))
+    recipe = Recipe("bank", 1, (nemesis,), sort="outage" if nemesis == "outage" else "guided")
+    spec = sort_of(recipe).spec(RoundOrder(1, recipe, 90, given))
     assert (spec.broken_rules, spec.record_messages) == (expected, asks and bool(expected))
 
 

@@ -12,10 +12,11 @@ from quorumquake.harness.campaigns import soak as soaking
 from quorumquake.harness.campaigns.selftest import selftest
 from quorumquake.harness.campaigns.soak import soak
 from quorumquake.harness.campaigns.workers import ThisThread
+from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.outcomes.selftest import PlantedBugRow
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import read_scenario
-from quorumquake.reports.selftest import PlantedBugRow
 
 
 @pytest.mark.long
@@ -52,14 +53,14 @@ def short_soak(monkeypatch):
 @pytest.mark.usefixtures("short_soak")
 def test_soak_goes_on_where_it_ended(tmp_path):
     tally = tmp_path / "tally.json"
-    assert soak(3, tally, None) == ExitCode.VALID
-    assert soak(2, tally, None) == ExitCode.VALID
+    assert soak(3, tally, output_of({})) == ExitCode.VALID
+    assert soak(2, tally, output_of({})) == ExitCode.VALID
     (commit,) = json.loads(tally.read_text()).values()
     assert commit["runs"] == 5
     assert commit["operations"] > 500
     tally.write_text("[]")
     with pytest.raises(UsageError, match=r"tally\.json has no tally"):
-        soak(1, tally, None)
+        soak(1, tally, output_of({}))
 
 
 @pytest.mark.long
@@ -67,11 +68,11 @@ def test_soak_goes_on_where_it_ended(tmp_path):
 def test_soak_reports_anomalies(tmp_path):
     tally = tmp_path / "tally.json"
     with planted([SKIP_WRITE_CONFLICT]):
-        assert soak(2, tally, None) == ExitCode.ANOMALY
+        assert soak(2, tally, output_of({})) == ExitCode.ANOMALY
     (commit,) = json.loads(tally.read_text()).values()
     assert commit["findings"]
 
 
 @pytest.mark.long
 def test_soak_finds_nothing_in_any_workload_of_a_sound_cluster():
-    assert soak(len(soaking._searches()), None, None) == ExitCode.VALID
+    assert soak(len(soaking._searches()), None, output_of({})) == ExitCode.VALID

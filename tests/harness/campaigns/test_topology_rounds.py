@@ -7,10 +7,12 @@ from types import SimpleNamespace
 import pytest
 
 from quorumquake.harness.campaigns.rounds import survey
+from quorumquake.harness.campaigns.rounds.deep_run import round_spec
 from quorumquake.harness.campaigns.rounds.draw import draw_next
 from quorumquake.harness.campaigns.rounds.left_out import leave_out_triggers
-from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
-from quorumquake.harness.campaigns.rounds.tally import PROGRAMS, Recipe, RoundsTally
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.sorts.programs import FUZZ
+from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.campaigns.tally import continued, write_tally
 from quorumquake.harness.config.command_options import FIXED_IN_ROUNDS
 from quorumquake.harness.run.clusters import without_engine
@@ -53,7 +55,7 @@ def test_every_round_has_the_cluster_of_the_file_and_some_lose_a_zone(given, tmp
     tally.nemeses = tuple(name for name in tally.nemeses if name in ("zone-loss", "kill", "partition"))
     recipes = [draw_next(tally) for _ in range(8)]
     assert any("zone-loss" in each.nemeses for each in recipes)
-    for recipe in (each for each in recipes if each.workload != PROGRAMS):
+    for recipe in (each for each in recipes if each.workload != FUZZ):
         servers = round_spec(RoundOrder(1, recipe, 90, tally.given)).docker
         assert (servers.kv, servers.replicas, servers.small_limits, servers.api_v2) == (6, 5, None, False)
 
@@ -63,9 +65,9 @@ def test_the_search_names_what_the_file_rules_out(given):
     notes = "\n".join(found.notes)
     assert "--topology rules out focused rounds, rounds with small limits" in notes
     assert '"a store is replaced": with isolation-level' in notes
-    assert "a store is replaced" not in found.outages
-    assert "a store's disk hangs until it exits" not in found.outages
-    assert "a store is dead" in found.outages
+    assert "a store is replaced" not in found.themes["outage"]
+    assert "a store's disk hangs until it exits" not in found.themes["outage"]
+    assert "a store is dead" in found.themes["outage"]
 
 
 def test_without_labels_no_zone_is_lost(given):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.cli import guarded, invoke
-from quorumquake.harness.history.importers import native
+from quorumquake.harness.history import native
 from tests.harness.check.test_vocabulary import FORMATS, call, events, in_turn, read, write
 from tests.support.needs import need_go
 
@@ -89,7 +89,7 @@ def test_the_exit_code_is_the_same_at_the_end_of_a_long_file(case, is_native, tm
     if is_native:
         need_go()
         monkeypatch.setattr(native, "_WORTHWHILE", 0)
-    for module in ("json_file", "jepsen", "native"):
-        monkeypatch.setattr(f"quorumquake.harness.history.importers.{module}._BLOCK", 20_000)
+    for module in ("importers.json_file", "importers.jepsen", "native"):
+        monkeypatch.setattr(f"quorumquake.harness.history.{module}._BLOCK", 20_000)
     (file := tmp_path / case["file"]).write_text(behind_plain_lines(case["file"], ROUNDS))
     assert exit_code(file, case["options"]) == exit_code(FOLDER / case["file"], case["options"])

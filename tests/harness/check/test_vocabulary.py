@@ -15,9 +15,9 @@ import pytest
 from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.config.option_types import COLUMNS
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.history import native
 from quorumquake.harness.history.convert import convert
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.importers import native
 from quorumquake.harness.history.source import Source
 from tests.support.needs import need_go
 from tests.support.properties import examples
@@ -332,8 +332,8 @@ def test_an_oddity_is_noticed_behind_many_plain_entries(form, is_native, monkeyp
         need_go()
         monkeypatch.setattr(native, "_WORTHWHILE", 0)
     monkeypatch.setattr("quorumquake.checkers.kind_detection.SAMPLE", 4)
-    for module in ("json_file", "jepsen", "native"):
-        monkeypatch.setattr(f"quorumquake.harness.history.importers.{module}._BLOCK", 500)
+    for module in ("importers.json_file", "importers.jepsen", "native"):
+        monkeypatch.setattr(f"quorumquake.harness.history.{module}._BLOCK", 500)
     for calls, columns, expected in (ANYWHERE | WITH_INVOCATIONS).values():
         before = [] if "key" in calls[0] else [write(7), read(7)] * 3 + [write(None)]
         entries = [{"index": at, **entry} for at, entry in enumerate(events(in_turn(before + calls)))]

@@ -151,7 +151,7 @@ def test_a_long_search_does_not_hide_anomalies_of_other_keys(capsys, broken_behi
 @pytest.mark.long
 def test_intermediate_results_survive_the_time_limit(capsys, tmp_path, monkeypatch, broken_behind):
     """The search of the registers is kept from looking at the clock, so that it has to be killed."""
-    monkeypatch.setattr("quorumquake.harness.check.files._SEARCH_SHARE", 1000.0)
+    monkeypatch.setattr("quorumquake.harness.check.verdicts._SEARCH_SHARE", 1000.0)
     code, result = check(capsys, "--check-timeout", "4s", broken_behind)
     assert (code, result["valid"]) == (ExitCode.ANOMALY, False)
     assert result["kind"] == "register"

@@ -12,6 +12,7 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.cli.run_checks import run_output
+from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.features import broken_rules
 from quorumquake.harness.history.run_folder import RunFolder
@@ -130,7 +131,7 @@ def test_a_breach_says_what_else_may_be_to_blame(run, monkeypatch):
 
 @pytest.mark.parametrize("how", ["report", "fail"])
 def test_all_reports_show_the_messages_in_order(run, how):
-    terminal = run_output(run.check(broken(), broken_rules=how), run.history, "text", run.folder)
+    terminal = run_output(run.check(broken(), broken_rules=how), run.history, output_of({"details": True}), run.folder)
     page = write_report(run.folder, run.history).read_text()
     assert invoke(["bug-report", str(run.folder.path)]) == 0
     issue = (run.folder.path / "bug-report.md").read_text()

@@ -29,7 +29,7 @@ ALLOWED = {
     "harness/cli/parser.py": ["deep", "deep", "upgrade-to"],  # the commands that accept them
     "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
     "harness/campaigns/gate.py": ["deep", "upgrade-to"],  # gives them to its runs
-    "harness/campaigns/rounds/one_round.py": ["deep"],  # gives it to every round
+    "harness/campaigns/rounds/deep_run.py": ["deep"],  # gives it to every round
     "harness/campaigns/real_shrink/variants.py": ["deep", "deep", "upgrade-to"],  # gives them to the repeats, or not
     "harness/campaigns/compare.py": ["upgrade-to"],  # may differ between the two sides
     "harness/campaigns/guarantees.py": ["if upgrade-to"],  # plans early, to refuse a short time limit

@@ -26,8 +26,10 @@ from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge_run, write_report
+from quorumquake.reports.known import draft_entry
+from quorumquake.reports.results_json import results_json
 from quorumquake.reports.statistics import overview
-from quorumquake.reports.terminal import results_json, run_text
+from quorumquake.reports.terminal import run_text
 
 LINK = "https://github.com/tikv/tikv/issues/12345"
 
@@ -301,6 +303,19 @@ def test_a_draft_covers_the_same_bug_in_the_next_run_and_no_other(folder, tmp_pa
     for other in (panic("region 7: no such peer"), panic("called `Option::unwrap()` on a `None` value", "src/x.rs:5")):
         folder.write_json(folder.exits, [crash(1, other)])
         assert judge_run(folder, known=known)[0].valid is False
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "warns"),
+    [
+        ("stale-read", "The read by process * read key *", True),
+        ("broken-rule", "The rule one-vote was broken", True),
+        ("server-crash", "index * out of bounds [location=src/a.rs:5]", False),
+        ("wrong-snapshot", "0 put a; 1 get a", False),
+    ],
+)
+def test_a_draft_warns_if_it_names_only_a_symptom(name, text, warns):
+    assert ("also accepts other bugs" in draft_entry(name, text)) == warns
 
 
 @pytest.mark.parametrize(

@@ -21,13 +21,15 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.run.stored import judge, judge_run, write_report
-from quorumquake.reports.many_runs import RunOutcome, junit
+from quorumquake.reports.ci_output import junit
+from quorumquake.reports.results_json import results_json
 from quorumquake.reports.statistics import overview
-from quorumquake.reports.terminal import results_json, run_text
+from quorumquake.reports.terminal import run_text
 from quorumquake.reports.wording import first_finding
 from quorumquake.workloads.parts.registry import make_workload
 from tests.checkers.run.test_disk_exits import DEFECT, MANIFEST, ended, failing, panic
@@ -190,7 +192,7 @@ def test_without_the_option_a_match_is_labelled_and_still_fails(tmp_path):
         assert label.link in text
         assert label.versions in " ".join(text.split())
 
-    accepted = quorumquake("check", folder.path, "--only-new")
+    accepted = quorumquake("check", folder.path, "--only-new", "--details")
     assert accepted.returncode == ExitCode.VALID, accepted.stdout
     assert "warning" not in accepted.stdout
     results = read_results(folder)

@@ -17,7 +17,7 @@ from quorumquake.harness.core.reach import ROWS, Reach
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.features.reach import ReachWatch, _Elections, read_reach
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports.reach import missed_line, reach_lines
 from tests.harness.features.alone import alone, during_run
 from tests.support.forked import quorumquake
@@ -117,13 +117,13 @@ def test_a_wrong_requirement_is_refused(text):
 
 @pytest.mark.long
 def test_a_simulated_run_counts_what_its_faults_did_and_a_check_says_the_same(tmp_path):
-    done = quorumquake("run", "bank", "--seed", "7", "--time-limit", "30", "--out", tmp_path)
+    done = quorumquake("run", "bank", "--seed", "7", "--time-limit", "30", "--out", tmp_path, "--details")
     folder = RunFolder.open(tmp_path / "latest")
     counts = json.loads(folder.results.read_text())["reach"]["counts"]
     assert all(f"{counts[f'{kind}s']} {kind}," in done.stdout for kind in ("split", "merge"))  # the verified faults
     assert all(counts[row] for row in ("elections", "flushes", "snapshots-with-data", "locks-resolved"))
     line = "Not seen: long values, versions collected. Not measured: compactions."
-    assert all(line in text for text in (done.stdout, quorumquake("check", folder.path).stdout))
+    assert all(line in text for text in (done.stdout, quorumquake("check", folder.path, "--details").stdout))
     assert line in folder.report.read_text()
     folder.reach.write_text("[]")
     assert "reach.json is not a table" in quorumquake("check", folder.path).stderr
@@ -139,7 +139,7 @@ def test_a_gate_is_unknown_without_what_it_requires(tmp_path, row, code):
         require = ["{row}"]
         options = {{ time-limit = "5s" }}
     """)
-    done = quorumquake("gate", "gate.toml", "--junit", "junit.xml", cwd=tmp_path)
+    done = quorumquake("gate", "gate.toml", "--junit", "junit.xml", "--details", cwd=tmp_path)
     assert done.returncode == code
     assert done.stdout.startswith("1 run: 1 valid")
     assert "Not seen in any valid run: elections" in done.stdout

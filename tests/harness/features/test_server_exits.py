@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -74,7 +75,7 @@ def test_a_crash_is_a_failure_and_any_other_exit_leaves_the_verdict_open(folder,
     folder.write_json(folder.results, results)
     text = " ".join(run_text(results, overview(history)).split())
     page = write_report(folder, history).read_text()
-    assert ("Anomaly found on a simulated cluster: server crashed" in text) == (valid is False)
+    assert bool(re.match(r"Anomaly found on a simulated cluster: the server \w+ crashed ", text)) == (valid is False)
     for each in exits:
         assert each.describe() in text
         assert each.describe() in page

@@ -8,14 +8,15 @@ import pytest
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.harness.campaigns.compare import _other_options
 from quorumquake.harness.campaigns.gate import _runs, read_gate
-from quorumquake.harness.campaigns.rounds.draw import draw_recipe
-from quorumquake.harness.campaigns.rounds.one_round import RoundOrder, round_spec
+from quorumquake.harness.campaigns.rounds.deep_run import round_spec
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.check.stored_run import read_spec, write_spec
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.cli.commands import _spec_for_replay
 from quorumquake.harness.cli.run_checks import run_output
+from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INVOKE, Op
@@ -28,6 +29,7 @@ from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 from quorumquake.harness.run.stored import features_of
+from tests.support.rounds import draw_in_turn
 
 PD = "pd://127.0.0.1:1"  # the tests only plan
 PLAIN = ("optimistic", "two-phase")
@@ -65,7 +67,7 @@ def stored(path, plan):
 def test_the_replay_command_names_the_typed_driver_but_not_a_stored_one(tmp_path):
     plan = planned(driver="mine async")
     history = History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder())
-    run = (Results(), history, "text", stored(tmp_path / "run", plan))
+    run = (Results(), history, output_of({"details": True}), stored(tmp_path / "run", plan))
     assert f"replay {tmp_path}/run --driver 'mine async'\n" in run_output(*run, spec=plan.spec)
     assert f"replay {tmp_path}/run --driver COMMAND\n" in run_output(*run)
 
@@ -123,7 +125,7 @@ def test_no_garbage_is_collected_if_the_tap_cannot_recognise_transactions():
 def test_a_search_draws_only_rounds_that_the_driver_can_run():
     tally = RoundsTally(1, None, {"driver": "mine"})
     for number in range(10):
-        plan_run(round_spec(RoundOrder(number, draw_recipe(tally, number, ()), 90, tally.given)))
+        plan_run(round_spec(RoundOrder(number, draw_in_turn(tally, number, ()), 90, tally.given)))
 
 
 def test_a_stored_run_has_the_facts_of_its_library_and_compare_names_them(tmp_path):

@@ -27,11 +27,12 @@ MAY_READ = (
     "harness/features/known.py:",
     # A stored run is checked.
     "harness/check/",
-    "harness/features/database.py:",
+    "harness/other_systems/sql",
     "harness/features/deep/feature.py:Deep.amend",
     "harness/campaigns/compare.py:_test_of",
     # A run is described to the user.
-    "harness/cli/commands.py:_announce_",
+    "harness/cli/run_printing.py:announce_load",
+    "harness/cli/run_printing.py:_announce_skipped_faults",
     "harness/run/plan.py:used_client",
 )
 MAY_REPLACE = (
@@ -43,7 +44,7 @@ MAY_REPLACE = (
     "harness/run/stored.py:check_of",
     # A spec is stored, or sent to the client processes.
     "harness/run/plan.py:plan_run",
-    "harness/run/plan.py:_with_session",
+    "harness/other_systems/sql.py:SqlDatabase.identify",
     "harness/run/scenario.py:scenario_of",
     "harness/workers/pool.py:WorkerPool.__init__",
     # A campaign makes a variant of a run.

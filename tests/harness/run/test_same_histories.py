@@ -70,3 +70,18 @@ def test_a_run_with_features_is_valid_and_has_its_digest(judged, name):
     options, digest = WITH_FEATURES[name]
     results, _ = judged(**{"seed": 2, "time_limit": 20, "rate": 20, **options})
     assert (results.valid, results.history_sha256[:16]) == (True, digest)
+
+
+WITH_OTHER_FAULTS = [
+    ({"nemesis": "outage", "seed": 1, "deep": True}, "e7d45fbe96947ef5"),
+    ({"nemesis": "outage,kill", "seed": 3, "deep": True}, "cf34f4bcbc4fa11a"),
+    ({"nemesis": "clock,clock-beyond,stale-lease,kill", "seed": 2, "time_limit": 40}, "83ffcc5e0e15c1d1"),
+    ({"nemesis": "zone-loss,delay,network", "zones": "a,b,c", "seed": 2, "time_limit": 30}, "92ad873fcdc143f0"),
+]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("options", "digest"), WITH_OTHER_FAULTS)
+def test_a_run_with_faults_beyond_all_is_valid_and_has_its_digest(judged, options, digest):
+    results, _ = judged(workload="register", rate=20, **options)
+    assert (results.valid, results.history_sha256[:16]) == (True, digest)

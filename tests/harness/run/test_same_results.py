@@ -20,10 +20,10 @@ BUG = {"bug": "skip-write-conflict"}
 RUNS = {
     "valid": ({"nemesis": "kill"}, "a186d42dbae28460"),
     "invalid": (BUG, "c178ccfca2f442c6"),
-    "known": ({**BUG, "known": "known.toml"}, "6e14f74bee5bc8ff"),
+    "known": ({**BUG, "known": "known.toml"}, "6ceaaba87d3b6205"),
     "deep": ({"deep": True, "nemesis": "none"}, "e389799622c507be"),
     "long": ({"epoch_size": 100, "nemesis": "kill"}, "1ada3a1558f6bc1d"),
-    "long and known": ({**BUG, "epoch_size": 100, "known": "known.toml"}, "ca1049fbce6e2b96"),
+    "long and known": ({**BUG, "epoch_size": 100, "known": "known.toml"}, "1e0c6143d08401df"),
 }
 
 

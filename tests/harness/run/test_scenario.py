@@ -222,9 +222,12 @@ def test_a_fault_that_the_cluster_cannot_have_is_refused(tmp_path):
 def test_a_repeated_scenario_has_another_timing_each_time(tmp_path, capsys):
     file = tmp_path / "a.toml"
     file.write_text(BY_HAND.replace('"30s"', '"23s"').replace("seed = 4", 'seed = 4\nbug = "skip-write-conflict"'))
-    assert invoke(["run", "--scenario", str(file), "--repeat", "2", "--out", str(tmp_path)]) == ExitCode.ANOMALY
+    assert (
+        invoke(["run", "--scenario", str(file), "--repeat", "2", "--details", "--out", str(tmp_path)])
+        == ExitCode.ANOMALY
+    )
     printed = " ".join(capsys.readouterr().out.split())
-    assert "2 runs: 2 anomaly" in printed
+    assert "2 runs: 2 with an anomaly" in printed
     assert "G-single in 2 runs" in printed
     first, second = sorted(tmp_path.glob("append/2*/history.jsonl"))
     assert first.read_bytes() != second.read_bytes()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorumquake.harness.run import clusters
+from quorumquake.harness.other_systems import sql
 from quorumquake.harness.run.plan import make_spec, plan_run
 
 SERVER = "PostgreSQL 15.4"
@@ -19,7 +19,7 @@ SERVER = "PostgreSQL 15.4"
     ],
 )
 def test_a_weak_level_gets_locks_unless_the_user_chose(monkeypatch, options, locks, added_locks, compensates):
-    monkeypatch.setattr(clusters, "identify", lambda _: (SERVER, "read-committed"))
+    monkeypatch.setattr(sql, "identify", lambda _: (SERVER, "read-committed"))
     plan = plan_run(make_spec("bank", cluster="postgresql://root@db.invalid/test", **options))
     assert (plan.spec.server, plan.spec.isolation) == (SERVER, options.get("isolation", "read-committed"))
     assert (plan.spec.locks, plan.spec.added_locks) == (locks, added_locks)

@@ -179,5 +179,5 @@ def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, case):
     shorter = EXAMPLE.read_text().replace('"1-3"', '"1"').replace('time-limit = "60s"', f"{length}\nrate = 20")
     (tmp_path / "gate.toml").write_text(shorter.replace(*change))
     assert run_gate(tmp_path / "gate.toml", {"out": str(tmp_path)}, None) == code
-    assert words in capsys.readouterr().out
+    assert words in " ".join(capsys.readouterr().out.split())
     assert any(tmp_path.rglob("summary.json")) == ("epoch-size" in length)

@@ -14,8 +14,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from quorumquake.harness.check import memory_estimate
-from quorumquake.harness.check.memory_estimate import REPORT, extent_of, need_of_conversion, need_of_file
+from quorumquake.harness.check import file_memory, memory_estimate
+from quorumquake.harness.check.file_memory import need_of_conversion, need_of_file
+from quorumquake.harness.check.memory_estimate import REPORT, extent_of
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
@@ -164,7 +165,7 @@ def test_an_estimate_is_said_and_decides_nothing(packed, capfd, available, size,
 
 def test_convert_warns_of_a_spreadsheet(tmp_path, capfd, available, monkeypatch):
     available(0)
-    monkeypatch.setattr(memory_estimate, "SMALL", 0)
+    monkeypatch.setattr(file_memory, "SMALL", 0)
     (tmp_path / "a.csv").write_text(sheet(entries(400)))
     assert invoke(["convert", str(tmp_path / "a.csv"), str(tmp_path / "a.jsonl")]) == ExitCode.VALID
     assert "a.csv needs about" in capfd.readouterr().err

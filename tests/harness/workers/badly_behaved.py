@@ -47,6 +47,9 @@ class Client:
     async def pid(self, _value):
         return os.getpid()
 
+    async def modules(self, _value):
+        return list(sys.modules)
+
     async def suffix(self, _value):
         return self.writer_suffix
 

@@ -72,7 +72,7 @@ def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine):
     checked = shell.run("check", str(shell.newest().path))  # later, without the cluster
     assert checked.returncode == ExitCode.ANOMALY
     for output in (out, checked.stdout):
-        assert "Anomaly found on a cluster in Docker: server crashed" in said(output)
+        assert "Anomaly found on a cluster in Docker: the server kv2 crashed at" in said(output)
 
     (shell.folder / "known.toml").write_text(known("SIGSEGV: segmentation violation"))
     killed = shell.run("check", str(shell.newest().path), "--known", "known.toml")  # only the other exit remains
@@ -116,7 +116,7 @@ def test_a_gate_with_a_known_panic_and_another_one_is_red_only_for_the_other(she
     images = dict(zip(("pd-image", "kv-image", "version"), shell.images[1::2], strict=True))
     (shell.folder / "gate.toml").write_text(GATE + "".join(f'{name} = "{value}"\n' for name, value in images.items()))
     (shell.folder / "known.toml").write_text(known("SIGSEGV: segmentation violation"))
-    gate = shell.start("gate", "gate.toml")
+    gate = shell.start("gate", "gate.toml", "--details")
     wait_for_operations(shell.folder)
     (cluster,) = shell.clusters()
     for node, signal in (("kv2", "SIGSEGV"), ("kv1", "SIGABRT")):
@@ -125,7 +125,7 @@ def test_a_gate_with_a_known_panic_and_another_one_is_red_only_for_the_other(she
     assert gate.returncode == ExitCode.ANOMALY, out + err
     assert "known: tikv#12345 (server-crash): 1 anomaly, accepted until 2099-12-31" in said(out)
     assert "SIGABRT" in out
-    checked = shell.run("check", str(shell.newest().path))  # the run folder has the entries
+    checked = shell.run("check", str(shell.newest().path), "--details")  # the run folder has the entries
     assert checked.returncode == ExitCode.ANOMALY
     assert "known: tikv#12345 (server-crash): 1 anomaly" in said(checked.stdout)
     (shell.folder / "both.toml").write_text(known("SIGSEGV: segmentation violation", "SIGABRT"))

@@ -180,14 +180,14 @@ def until_anomaly(shell, *words):
 def test_pd_does_not_survive_a_power_loss_soon_after_a_restart(shell):
     """See docs/findings.md. If this fails after an upgrade of the stand-in's PD, the bug may be fixed."""
     fault = 'at = "0s", for = "1s", kind = "power-loss", on = "pd2", after_start_ms = 8000'
-    said = until_anomaly(shell, *scenario(shell, "register", 10, fault), "--kv", "1", *SMALL)
+    said = until_anomaly(shell, *scenario(shell, "register", 10, fault), "--kv", "1", "--details", *SMALL)
     assert "server cannot start from its data" in said
     assert "leveldb: manifest corrupted" in said
     assert 'is the known bug "no start after a power loss"' in said
     assert "leveldb: manifest corrupted" in shell.newest().report.read_text()
     assert shell.run("check", str(shell.newest().path)).returncode == ExitCode.ANOMALY
     assert "accepted by --only-new" in " ".join(
-        shell.run("check", str(shell.newest().path), "--only-new").stdout.split()
+        shell.run("check", str(shell.newest().path), "--only-new", "--details").stdout.split()
     )
 
 

@@ -72,7 +72,9 @@ def test_a_crash_on_a_worker_is_kept_after_ctrl_c_and_does_not_spoil_the_next_ro
     assert repeated.vary_settings
     assert {fault.kind for fault in repeated.faults} == {"client-kill"}
 
-    done = shell.run("explore", "--resume", summary["folder"], "--runs", "1", "--round-time", "10s", limit_s=900)
+    done = shell.run(
+        "explore", "--resume", summary["folder"], "--runs", "1", "--round-time", "10s", "--details", limit_s=900
+    )
     assert done.returncode == ExitCode.ANOMALY, done.stdout + done.stderr
     assert crash["scenario"] in done.stdout
     first, second = read_tally(folder, RoundsTally).rounds

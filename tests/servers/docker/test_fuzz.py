@@ -5,8 +5,10 @@ import json
 import msgspec
 import pytest
 
+from quorumquake.harness.campaigns.fuzz import search
 from quorumquake.harness.core.errors import ExitCode
-from tests.support.docker.shell import SUBNET
+from quorumquake.harness.history.run_folder import JOURNAL, open_entries
+from tests.support.docker.shell import SUBNET, cleaning, wait_until
 from tests.support.programs import program_of
 
 pytestmark = pytest.mark.long
@@ -26,3 +28,39 @@ def test_it_splits_regions_and_moves_leaders_and_removes_its_cluster(shell):
         "open-scan",
     }
     assert shell.clusters() == []
+
+
+def no_shrinking():
+    search.SHRINK_S = 0
+
+
+@cleaning
+def test_a_search_that_is_killed_under_a_fault_can_be_cleaned_opened_and_continued(shell):
+    # One program at a time, so that even the smallest batch lasts until a fault.
+    cluster = ("--pd", "1", "--subnet", SUBNET, "--concurrency", "1", *shell.images)
+    harness = shell.start("fuzz", "--seed", "1", "--nemesis", "partition,pause", *cluster)
+    folder = shell.folder / "runs/fuzz/latest"
+    wait_until((folder / "faults.jsonl").exists, harness)  # the partition has begun, and lasts for seconds
+    harness.kill()
+    harness.communicate()
+    assert [entry.fault for entry in open_entries(folder / JOURNAL)] == ["partition"]
+
+    healed = shell.run("cluster", "heal", str(folder))
+    assert (healed.returncode, "ran on docker" in healed.stderr) == (ExitCode.USAGE, True)  # as for such a run
+    assert shell.run("cluster", "clean").returncode == 0
+    assert shell.clusters() == []
+
+    assert shell.run("report", str(folder)).returncode == 0
+    for command in ("known", "bug-report"):
+        assert "no anomaly" in shell.run(command, str(folder)).stderr
+
+    again = ("fuzz", "--resume", str(folder), "--time-limit", "1s", "--format", "json")
+    counts = []
+    for _ in range(2):
+        done = shell.run(*again, prepare=no_shrinking)
+        result = json.loads(done.stdout)
+        assert result["failure"] == "", done.stderr
+        counts.append(result["faults"])
+    assert 0 < sum(counts[0].values()) < sum(counts[1].values())
+    assert all(counts[1].values())
+    assert len(open_entries(folder / JOURNAL)) == 1  # only the fault of the cluster that was removed

@@ -19,7 +19,7 @@ UPGRADE = ("--version", "v1", "--upgrade-to", "v2-mistake", "--pd", "1", "--time
 def test_the_upgrade_shows_the_mistake_and_the_report_where(shell):
     done = shell.run_with_retries(
         "run", "bank", "--cluster", "docker", *UPGRADE, "--client", "client-go", "--fail-fast", "--seed", "1",
-        *SMALL, *shell.images[:4], prepare=quick_upgrade,
+        "--details", *SMALL, *shell.images[:4], prepare=quick_upgrade,
     )  # fmt: skip
     assert done.returncode == ExitCode.ANOMALY, done.stdout + done.stderr
     text = " ".join(done.stdout.split())

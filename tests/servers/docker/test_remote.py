@@ -96,7 +96,7 @@ def test_the_bank_is_valid_under_verified_faults(engine, shell):
     (shell.folder / "faults.toml").write_text(SCENARIO)
     done = shell.run_with_retries("run", "--scenario", "faults.toml", "--cluster", "docker", *SMALLEST, *shell.images)
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
-    assert "3 verified faults" in " ".join(done.stdout.split())
+    assert "faults: 3 verified" in " ".join(done.stdout.split())
     logs = list((shell.folder / "runs" / "latest").glob("*/kv?.log"))
     assert len(logs) == 3
     assert all(log.stat().st_size for log in logs)

@@ -44,7 +44,9 @@ def test_a_failover_loses_commits_unless_the_standby_is_synchronous(tmp_path, sy
             "--seed",
             "1",
         )
-        done = quorumquake("run", "bank", "--cluster", f"{url}?target_session_attrs=read-write", *options, cwd=tmp_path)
+        done = quorumquake(
+            "run", "bank", "--cluster", f"{url}?target_session_attrs=read-write", *options, "--details", cwd=tmp_path
+        )
     assert done.returncode == (ExitCode.VALID if synchronous else ExitCode.ANOMALY), done.stdout + done.stderr
     assert "failover" in done.stdout
     assert ("lost" in done.stdout) != synchronous

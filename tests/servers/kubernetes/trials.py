@@ -138,8 +138,8 @@ def test_a_restart_by_the_probe_is_no_crash(site):
 
 def test_crashes_and_oom_kills_are_noticed(site):
     site.deploy(pds=1)
-    run = site.start("--time-limit", "25")
-    site.wait_for_output(" operations")
+    run = site.start("--time-limit", "55")
+    site.wait_for_output(" operations")  # the first line of progress comes within 30 s
     os.kill(site.node.processes(site.pods()[STORES[1]])[0], signal.SIGSEGV)
     site.wait_for_output("crashed")
     memory = site.node.cgroup_of(site.pods()[STORES[2]])

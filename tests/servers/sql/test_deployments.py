@@ -14,7 +14,7 @@ from quorumquake.cluster.sql import claims, cluster
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.run import clusters
+from quorumquake.harness.other_systems import sql
 from quorumquake.harness.run.plan import make_spec, plan_run
 from tests.cluster.sim.clients import write
 from tests.servers.sql.test_runs import search
@@ -59,7 +59,7 @@ def test_a_real_galera_is_no_single_mariadb():
 
 
 def test_the_breach_of_an_assumed_claim_is_unknown_unless_the_user_names_it(postgresql, judged, monkeypatch):
-    monkeypatch.setattr(clusters, "identify", lambda _: ("YugabyteDB 2.20 (like PostgreSQL 11.2)", "read-committed"))
+    monkeypatch.setattr(sql, "identify", lambda _: ("YugabyteDB 2.20 (like PostgreSQL 11.2)", "read-committed"))
     monkeypatch.setattr(claims, "CLAIMS", [row._replace(model="snapshot-isolation") for row in claims.CLAIMS])
     options = {"workload": "append", "cluster": postgresql.url, "seed": 1}
     results = search(judged, "G-single", **options)

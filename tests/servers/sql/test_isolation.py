@@ -10,7 +10,7 @@ from quorumquake.cluster.sql import claims
 from quorumquake.harness.campaigns import isolation
 from quorumquake.harness.core.errors import UsageError
 
-DOCS = Path(__file__).parents[3] / "docs/how-to/databases.md"
+DOCS = Path(__file__).parents[3] / "docs/reference/sql.md"
 
 
 @pytest.mark.parametrize(

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.sql import claims, dialects, predicate_table
 from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.predicate_table import TABLE, try_predicates
 from quorumquake.cluster.sql.predicates import ANOMALIES, permits
+from quorumquake.cluster.sql.store import Session
 from quorumquake.harness.campaigns import isolation
 from quorumquake.harness.config.option_types import ISOLATION_LEVELS
-from quorumquake.reports.isolation import predicate_rows
+from quorumquake.harness.outcomes.isolation import predicate_rows
 from tests.support.sql.fixtures import running
 from tests.support.sql.servers import Pgbouncer, query
 
@@ -41,7 +41,7 @@ def survey(command_line, monkeypatch):
 
     def run(url, level):
         monkeypatch.setattr(isolation, "WORKLOADS", ())
-        monkeypatch.setattr(isolation, "_run_workloads", lambda level, _, __, folder: (folder / level).mkdir())
+        monkeypatch.setattr(isolation, "_run_workloads", lambda level, _, __, folder, ___: (folder / level).mkdir())
         code, out, _ = command_line("isolation", url, "--only", level)
         page = Path(out.split()[-1])
         return code, " ".join(out.split()), page, json.loads(page.with_name("isolation.json").read_text())["levels"][0]
@@ -70,7 +70,7 @@ def test_two_connections_of_a_pooler_are_enough(postgresql, monkeypatch):
 
 
 def test_the_table_and_the_rights_of_the_documentation_are_enough(sql_server, monkeypatch):
-    url, page = sql_server.new_database(), (Path(__file__).parents[3] / "docs/how-to/databases.md").read_text()
+    url, page = sql_server.new_database(), (Path(__file__).parents[3] / "docs/reference/sql.md").read_text()
     sql_server.add_user(url, "guest", "secret", may_create=False)
     query(url, *re.findall(rf"CREATE \w+ {TABLE}[^;]+", page), f"GRANT SELECT, INSERT, UPDATE ON {TABLE} TO guest")
     monkeypatch.setenv({"postgresql": "PGPASSWORD", "mariadb": "MYSQL_PWD"}[sql_server.kind], "secret")

@@ -44,7 +44,7 @@ def words(standin, limit):
 
 
 def test_the_history_has_the_faults_that_the_run_counts(standin, tmp_path):
-    ran = quorumquake(*words(standin, "8s"), cwd=tmp_path)
+    ran = quorumquake(*words(standin, "8s"), "--details", cwd=tmp_path)
     (folder,) = tmp_path.glob("runs/set/2*")
     history = History.load(folder)
     verdicts = json.loads((folder / "results.json").read_text())["verdicts"]

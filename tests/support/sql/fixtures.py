@@ -4,8 +4,8 @@ import contextlib
 
 import pytest
 
-from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.sql.cluster import SqlCluster, identify
+from quorumquake.cluster.sql.store import Session
 from quorumquake.harness.cli import guarded, invoke
 from tests.support.needs import missing
 from tests.support.sql.servers import SERVERS, Mariadb, Postgresql

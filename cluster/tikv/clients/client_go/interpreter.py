@@ -5,94 +5,31 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import re
 import textwrap
-from collections import Counter, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from quorumquake.cluster.hosts.tunnels import go_environment
-from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import client_version
-from quorumquake.harness.core.known import without_numbers
+from quorumquake.cluster.tikv.clients.client_go.fuzz_process import package_source, start_process
+from quorumquake.cluster.tikv.clients.client_go.lanes import Lanes
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
 from quorumquake.harness.system.aio import all_of
-from quorumquake.harness.system.go_program import CLIENT
 
 PROGRAM_S: Final = 60.0  # client-go retries for 20 to 40 s
-_FAILURES_IN_A_ROW: Final = 2  # of each lane; then the cluster counts as gone
-_FAILURES_UNDER_FAULTS: Final = 10
-_RECOVERY_S: Final = 5.0  # after each of these
-_REMEMBERED: Final = 5  # ended programs for each lane; they cover the seconds until a crash is noticed
-_IMPORTS: Final = re.compile(r"^import \(\n(.*?)^\)\n", re.MULTILINE | re.DOTALL)
 _decode: Final = msgspec.json.Decoder(tuple[StepOutcome, ...] | str).decode
 
 
-class Interpreters:
-    """A pool of Go processes, called lanes. Each runs one fuzz program at a time, below a key prefix of its own.
-
-    Attributes:
-        borders: where regions must begin, so that each lane has two.
-        errors: why programs did not run to their end, and how often.
-        has_crashed: whether client-go has ended by itself during a program.
-        failure: why no more programs can run; empty as long as they can.
-        expects_faults: whether the cluster may be away for most of a minute.
-    """
+class Interpreters(Lanes):
+    """Lanes whose Go processes carry out whole programs through client-go. Each lane has two regions."""
 
     def __init__(self, executable: Path, prefix: str, lanes: int, *, own_cluster: bool) -> None:
-        self._prefixes = [f"{prefix}{lane:03}/" for lane in range(lanes)]
+        super().__init__(prefix, lanes)
         self._command = [str(executable), f"--own-cluster={str(own_cluster).lower()}"]
         self._processes: dict[str, asyncio.subprocess.Process] = {}
-        self._in_a_row = 0
-        self._running: dict[str, Program] = {}  # by lane, the oldest first
-        self._ended: deque[Program] = deque(maxlen=_REMEMBERED * lanes)
-        self._is_aborted = False
         self.borders = [f"{lane}{half}/".encode() for lane in self._prefixes for half in (0, 1)]
-        self.errors: Counter[str] = Counter()
-        self.has_crashed = False
-        self.failure = ""
-        self.expects_faults = False
-
-    def connect(self, addresses: Sequence[str], access: Access, log: Path) -> None:
-        """Store PD's addresses, the access options and the log file. Each process connects at its first program."""
-        self._arguments = [*access.words(), ",".join(addresses)]
-        self._environment = go_environment(addresses[0])
-        self._log = log
-
-    async def run(self, programs: Sequence[Program], must_stop: Callable[[], bool]) -> list[Trace | None]:
-        """Run the fuzz programs concurrently until ``must_stop()``; return each one's trace, or None if unfinished."""
-        traces: list[Trace | None] = [None] * len(programs)
-        waiting = iter(enumerate(programs))
-
-        async def work(lane: str) -> None:
-            for i, program in waiting:
-                if must_stop() or self.failure or self._is_aborted:
-                    return
-                self._running[lane] = program
-                answer = await self._ask(lane, program)
-                self._ended.append(self._running.pop(lane))
-                self._in_a_row = self._in_a_row + 1 if isinstance(answer, str) else 0
-                if not isinstance(answer, str):
-                    traces[i] = Trace(program, answer)
-                    if any(outcome.stuck for outcome in answer):
-                        await self._end(lane)  # the open call must not disturb the next program
-                    continue
-                self.errors[without_numbers(answer)] += 1
-                most = _FAILURES_UNDER_FAULTS if self.expects_faults else _FAILURES_IN_A_ROW
-                if self._in_a_row >= most * len(self._prefixes):
-                    self.failure = f"the cluster does not run programs: {answer}"
-                elif self.expects_faults:
-                    await asyncio.sleep(_RECOVERY_S)
-
-        await all_of(map(work, self._prefixes))
-        return traces
-
-    def latest_programs(self) -> list[Program]:
-        """Return the running programs, the oldest first, and then those that have just ended, the latest first."""
-        return list(dict.fromkeys([*self._running.values(), *reversed(self._ended)]))
 
     def abort(self) -> None:
         """Kill the processes in the middle of their programs, and start no further program."""
@@ -103,16 +40,8 @@ class Interpreters:
 
     async def _ask(self, lane: str, program: Program) -> tuple[StepOutcome, ...] | str:
         if lane not in self._processes:
-            with self._log.open("ab") as log:  # in a session of its own, so that it ends its program after Ctrl-C
-                self._processes[lane] = await asyncio.create_subprocess_exec(
-                    *(*self._command, f"--fuzz={lane}", *self._arguments),
-                    stdin=asyncio.subprocess.PIPE,
-                    stdout=asyncio.subprocess.PIPE,
-                    stderr=log,
-                    env=self._environment,
-                    start_new_session=True,
-                    limit=1 << 24,
-                )
+            command = [*self._command, f"--fuzz={lane}", *self._arguments]
+            self._processes[lane] = await start_process(command, self._environment, self._log)
         process = self._processes[lane]
         assert process.stdin is not None
         assert process.stdout is not None
@@ -120,7 +49,10 @@ class Interpreters:
         try:
             line = await asyncio.wait_for(process.stdout.readline(), PROGRAM_S)
             if line.endswith(b"\n"):
-                return _decode(line)
+                answer = _decode(line)
+                if not isinstance(answer, str) and any(outcome.stuck for outcome in answer):
+                    await self._end(lane)  # the open call must not disturb the next program
+                return answer
         except TimeoutError:
             await self._end(lane)
             return "the program did not end in time"
@@ -152,9 +84,7 @@ def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bo
         about: the text for the comment at the top.
         own_cluster: whether the program may split and move regions.
     """
-    files = sorted(path for path in (CLIENT.sources / "steps").glob("*.go") if not path.name.endswith("_test.go"))
-    parts = [_IMPORTS.split(path.read_text(), maxsplit=1) for path in files]
-    imports = sorted({line for _, block, _ in parts for line in block.splitlines() if line})
+    imports, rest = package_source("steps")
     outcomes = "".join(
         f'\t\t{{Status: "{out.status}", Began: {out.began}, Ended: {out.ended}, StartTS: {out.start_ts}, TS: {out.ts}, '
         f"Stuck: {json.dumps(out.stuck)}, Values: [][2]string{_literal(out.values)}{_streams_field(out)}}},\n"
@@ -175,7 +105,7 @@ def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bo
         f"\tpessimistic := []int{{{', '.join(map(str, trace.program.pessimistic))}}}\n"
         f"\tfound := []Outcome{{\n{outcomes}\t}}\n\twrong := []int{{{', '.join(map(str, wrong))}}}\n"
         f"\tShow(Program{{steps, pessimistic}}, {str(own_cluster).lower()}, found, wrong)\n}}\n\n"
-        "// The rest is the same in every finding.\n" + "".join(body for _, _, body in parts)
+        "// The rest is the same in every finding.\n" + rest
     )
 
 

@@ -202,7 +202,7 @@ def check_start(cluster, attempts=20):
 
 def test_a_cluster_whose_server_gives_up_starts_nevertheless(monkeypatch):
     engine = Engine(kv1=[PANIC, PANIC])
-    assert [line.split()[0] for line in check_start(made(monkeypatch, engine))] == ["kv1", "kv1"]
+    assert [line.split()[:2] for line in check_start(made(monkeypatch, engine))] == [["warning:", "kv1"]] * 2
     assert engine.starts == ["kv1"] * 3
 
 

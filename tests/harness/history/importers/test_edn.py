@@ -21,8 +21,8 @@ from quorumquake.harness.history.importers.detection import with_meaning
 from quorumquake.harness.history.importers.edn import END, EdnError, Unfinished, read_value
 from quorumquake.harness.history.importers.edn_spelling import respell
 from quorumquake.harness.history.importers.jepsen import Edn
+from quorumquake.harness.history.importers.loading import each_op
 from quorumquake.harness.history.importers.names import Given
-from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.source import Source
 from tests.harness.history.histories import random_ops
 from tests.harness.history.importers.edn_texts import edn_histories, edn_ops, edn_values, json_ops

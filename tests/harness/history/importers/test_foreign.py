@@ -14,7 +14,7 @@ from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.history.columns import NEMESIS_CODE
 from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.reader import each_op
+from quorumquake.harness.history.importers.loading import each_op
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
 from tests.harness.history.histories import RegisterEncoder, assert_same, random_ops

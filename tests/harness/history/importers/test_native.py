@@ -14,10 +14,9 @@ import pytest
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.history import reader
+from quorumquake.harness.history import native, reader
 from quorumquake.harness.history.format import JsonLines
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.importers import native
 from quorumquake.harness.history.source import Source
 from tests.harness.history.histories import assert_same
 from tests.harness.history.importers import json_histories

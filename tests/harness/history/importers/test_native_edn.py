@@ -10,9 +10,9 @@ import pytest
 
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.history import reader
+from quorumquake.harness.history import native, reader
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.importers import jepsen, native
+from quorumquake.harness.history.importers import jepsen
 from quorumquake.harness.history.source import Source
 from tests.harness.history.importers import edn_histories, json_histories
 from tests.support import properties

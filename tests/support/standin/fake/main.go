@@ -29,7 +29,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	regions := &regions{}
+	regions := &regions{refusals: map[string]int{}}
 	garbage := &garbage{n: *collected, commits: map[uint64]bool{}}
 	server := grpc.NewServer()
 	pdpb.RegisterPDServer(server, &pd{address: *address, regions: regions})

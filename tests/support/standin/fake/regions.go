@@ -12,7 +12,8 @@ const (
 	lower, upper = 2, 3 // ids of the regions
 	accounts     = "qq/bank/"
 	middle       = "00000004"
-	outage       = 200 * time.Millisecond // longer than the client goes on asking
+	outage       = 200 * time.Millisecond
+	attempts     = 10 // of tikv-client at one lookup
 )
 
 // regions is one until the first key of a run is asked for, then two: the accounts up to the third, and the others.
@@ -21,6 +22,7 @@ type regions struct {
 	boundary []byte
 	failing  uint64 // id of a region whose lookup fails
 	until    time.Time
+	refusals map[string]int // how many more lookups of a key fail
 }
 
 // of returns the region of a key, and whether it can be looked up now.
@@ -32,6 +34,10 @@ func (r *regions) of(key []byte) (*metapb.Region, bool) {
 		r.boundary = append(append([]byte{}, key[:end]...), middle...)
 	}
 	region := r.region(r.id(key))
+	if r.refusals[string(key)] > 0 {
+		r.refusals[string(key)]--
+		return region, false
+	}
 	return region, region.Id != r.failing || time.Now().After(r.until)
 }
 
@@ -47,11 +53,13 @@ func (r *regions) idOf(key []byte) uint64 {
 	return r.id(key)
 }
 
-// fail makes lookups of a region fail for a while.
-func (r *regions) fail(id uint64) {
+// fail makes lookups of a key's region fail for a while. Those of the key itself fail until the client gives up, however
+// long that takes on a busy machine.
+func (r *regions) fail(key []byte) {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
-	r.failing, r.until = id, time.Now().Add(outage)
+	r.failing, r.until = r.id(key), time.Now().Add(outage)
+	r.refusals[string(key)] += attempts
 }
 
 func (r *regions) id(key []byte) uint64 {

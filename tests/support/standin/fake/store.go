@@ -23,9 +23,9 @@ type store struct {
 }
 
 // deposed makes the client look the region up again, and that lookup fail.
-func (s *store) deposed(id uint64) *errorpb.Error {
-	s.regions.fail(id)
-	return &errorpb.Error{Message: "not leader", NotLeader: &errorpb.NotLeader{RegionId: id}}
+func (s *store) deposed(key []byte) *errorpb.Error {
+	s.regions.fail(key)
+	return &errorpb.Error{Message: "not leader", NotLeader: &errorpb.NotLeader{RegionId: s.regions.idOf(key)}}
 }
 
 func (s *store) KvGet(_ context.Context, request *kvrpcpb.GetRequest) (*kvrpcpb.GetResponse, error) {
@@ -76,7 +76,7 @@ func (s *store) KvPrewrite(_ context.Context, request *kvrpcpb.PrewriteRequest) 
 	defer s.mutex.Unlock()
 	id := s.regions.idOf(request.Mutations[0].Key)
 	if id != s.regions.idOf(request.PrimaryLock) && s.prewrites.hit() {
-		return &kvrpcpb.PrewriteResponse{RegionError: s.deposed(id)}, nil
+		return &kvrpcpb.PrewriteResponse{RegionError: s.deposed(request.Mutations[0].Key)}, nil
 	}
 	answer := &kvrpcpb.PrewriteResponse{}
 	for _, mutation := range request.Mutations {
@@ -97,7 +97,7 @@ func (s *store) KvCommit(_ context.Context, request *kvrpcpb.CommitRequest) (*kv
 	defer s.mutex.Unlock()
 	held := s.data.at(request.Keys[0]).lock
 	if held != nil && bytes.Equal(held.primary, request.Keys[0]) && s.commits.hit() {
-		return &kvrpcpb.CommitResponse{RegionError: s.deposed(s.regions.idOf(request.Keys[0]))}, nil
+		return &kvrpcpb.CommitResponse{RegionError: s.deposed(request.Keys[0])}, nil
 	}
 	for _, key := range request.Keys {
 		if found := s.data.commit(key, request.StartVersion, request.CommitVersion); found != nil {

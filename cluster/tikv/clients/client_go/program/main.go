@@ -1,7 +1,8 @@
-// Program client-go does all the work of quorumquake that needs Go. Its options choose one of five modes:
+// Program client-go does all the work of quorumquake that needs Go. Its options choose one of six modes:
 //
 //   - Without one of the others, it is the driver of the official Go client (package driver). It also has the tap.
 //   - With -fuzz, it carries out the programs of `quorumquake fuzz` (package fuzz).
+//   - With -single, it sends the programs of single requests (package single).
 //   - With -records, it prints the MVCC records of some keys (package records).
 //   - With -probe, it sends single requests to single servers (package probe).
 //   - With the only argument -relay, it is the relay of Raft messages (package relay).
@@ -32,6 +33,7 @@ import (
 	"quorumquake.invalid/client-go/protocol"
 	"quorumquake.invalid/client-go/records"
 	"quorumquake.invalid/client-go/relay"
+	"quorumquake.invalid/client-go/single"
 	"quorumquake.invalid/client-go/tap"
 	"quorumquake.invalid/client-go/trace"
 )
@@ -57,6 +59,8 @@ func main() {
 	switch {
 	case o.fuzzPrefix != "":
 		err = fuzz.Interpret(os.Stdin, out, o.pd(), o.settings, o.fuzzPrefix, o.ownCluster)
+	case o.sendsSingle:
+		err = single.Serve(polledInput(), out, o.pd(), o.settings.Keyspace)
 	case o.readsRecords:
 		if err := records.Answer(os.Stdin, out, o.pd(), o.settings); err != nil {
 			fmt.Fprintln(os.Stderr, protocol.OneLine(err))

@@ -17,6 +17,7 @@ type options struct {
 	tracesTap    bool
 	fuzzPrefix   string
 	ownCluster   bool
+	sendsSingle  bool
 	readsRecords bool
 	probes       bool
 	arguments    []string // of the driver: routes of the form SERVER=PROXY; of the other modes: see pd
@@ -36,6 +37,7 @@ func parseOptions(arguments []string) options {
 	flags.BoolVar(&o.tracesTap, "trace-wire", false, "also append the requests that another driver sends through the tap")
 	flags.StringVar(&o.fuzzPrefix, "fuzz", "", "carry out the programs of `quorumquake fuzz` below this prefix")
 	flags.BoolVar(&o.ownCluster, "own-cluster", false, "these programs may split and merge regions, and move leaders")
+	flags.BoolVar(&o.sendsSingle, "single", false, "send the programs of single requests that the standard input has")
 	flags.BoolVar(&o.readsRecords, "records", false, "print the MVCC records of the keys that the standard input names")
 	flags.BoolVar(&o.probes, "probe", false, "send the single requests that the standard input names")
 	flags.Parse(arguments)

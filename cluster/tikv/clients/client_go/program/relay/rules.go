@@ -29,7 +29,7 @@ type rule struct {
 	heldBytes int
 }
 
-// A tally is a RaftTally of cluster/api/raft.py.
+// A tally is a RaftTally of harness/history/raft_tally.py.
 type tally struct {
 	Lost    map[string]int `json:"lost,omitempty"`
 	Held    map[string]int `json:"held,omitempty"`

@@ -1,0 +1,63 @@
+"""One short sentence on what happened in an anomaly and where, taken from its explanation."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.checkers.incidents.coincidences import seconds
+from quorumquake.harness.core.text import ELLIPSIS, escaped, printable, upper_first
+from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.verdict import Anomaly, Incident
+
+_LONGEST: Final = 170  # characters
+_READ: Final = 2_000  # characters at the start of an explanation
+_NEXT_TRANSACTION: Final = re.compile(r"; (?=T\d+ \(index )")
+_ASIDE: Final = re.compile(r"(?<=\d) \(index \d+, [^()]*\)| \((?:exit code|balance) [^()]*\)")
+_END: Final = re.compile(r"[.;](?: |$)(?![^()]*\))|: \[\d{4}/|\n")  # of a clause outside brackets, or before a log line
+_ENDS_WITH_INDEX: Final = re.compile(r"\(index \d+\)$")
+_TIME: Final = re.compile(r"\b(?:at|from|between) \d+\.\d+ s\b")
+
+
+def gist(anomaly: Anomaly) -> str:
+    """Return the first clause of the explanation, with the time if the history has one. It has no full stop."""
+    text = anomaly.explanation.removeprefix(f"{anomaly.name}: ")[:_READ]
+    clause = _END.split(_ASIDE.sub("", _NEXT_TRANSACTION.sub(", ", text)))[0]
+    shortened = textwrap.shorten(escaped(clause), _LONGEST, placeholder=ELLIPSIS, break_on_hyphens=False)
+    clause = printable(clause if shortened == ELLIPSIS else shortened, _LONGEST) or printable(anomaly.name)
+    if _TIME.search(clause) or not (when := _when(anomaly)):
+        return clause
+    return f"{clause[:-1]}, {when})" if _ENDS_WITH_INDEX.search(clause) else f"{clause} ({when})"
+
+
+def _when(anomaly: Anomaly) -> str:
+    begin, end = anomaly.start_ns, anomaly.end_ns
+    if begin is None or end is None or end < 100 * MILLISECOND:  # some histories only count their entries
+        return ""
+    return f"at {seconds(end)}" if end - begin < SECOND else f"from {seconds(begin)} to {seconds(end)}"
+
+
+def gist_sentence(anomaly: Anomaly) -> str:
+    """Return ``gist`` as a sentence."""
+    return f"{upper_first(gist(anomaly))}."
+
+
+def after_gist(anomaly: Anomaly) -> str:
+    """Return the explanation without its first clause if ``gist`` quotes that in full; otherwise all of it."""
+    text = anomaly.explanation.removeprefix(f"{anomaly.name}: ")
+    clause, *rest = _END.split(text, maxsplit=1)
+    is_quoted = gist(anomaly).startswith(clause.removesuffix(")")) and text[len(clause) :].startswith(tuple(".;"))
+    return upper_first("".join(rest) if is_quoted or gist(anomaly).startswith(text.removesuffix(")")) else text)
+
+
+def with_gist(incident: Incident, anomalies: Sequence[Anomaly]) -> Incident:
+    """Return a stored incident with a sentence on its run. Earlier releases wrote the definition of its anomaly."""
+    first = next((anomalies[at] for at in incident.proof if 0 <= at < len(anomalies)), None)
+    if first is None or first.name not in ANOMALIES or incident.sentence != ANOMALIES[first.name].sentence:
+        return incident
+    return replace(incident, sentence=gist_sentence(first), details=[incident.sentence, *incident.details])

@@ -1,0 +1,1 @@
+"""Judges programs of single requests: one build by TiKV's promises, and two builds by their differences."""

@@ -1,0 +1,133 @@
+"""Compares what two builds, or two runs of one build, have answered to the same program."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from quorumquake.harness.core.requests import Message, Sent
+from quorumquake.harness.core.steps import StepOutcome
+
+_WORDING: Final = ("retryable", "abort", "error")  # where these are texts, only their presence has a meaning
+_IGNORED: Final = (
+    "ttl",  # of a raw key, which counts down; that of a lock record is compared
+    "deadlock",  # only a lock that waits meets one
+    "store",  # the address of the store that is restarted
+)
+_TEXT: Final = "…"
+_MISSING: Final = "absent"
+
+
+class Difference(NamedTuple):
+    """The first field in which two answers differ.
+
+    Attributes:
+        path: the names that lead to the field, without the places in lists.
+        old: its value in the first answer, or None if it is absent; ``new`` is that of the second answer.
+    """
+
+    step: int
+    call: str
+    path: str
+    old: Any
+    new: Any
+
+    @property
+    def about(self) -> str:
+        """The difference without its keys and timestamps, so that equal ones have equal words."""
+        return f"{self.call} {self.path}: {_trend(self.old, self.new)}"
+
+
+class Comparison(NamedTuple):
+    """The differences of one program.
+
+    Attributes:
+        has_diverged: whether the answers have led the clients to different requests, which ended the comparison.
+    """
+
+    differences: list[Difference]
+    has_diverged: bool
+
+
+def compare(old: Sequence[StepOutcome], new: Sequence[StepOutcome], lacking: Collection[str] = ()) -> Comparison:
+    """Compare the answers as long as the requests are the same, and until time or a safe point may decide one."""
+    found: list[Difference] = []
+    for step, (first, second) in enumerate(zip(old, new, strict=True), start=1):
+        for one, other in zip(first.sent, second.sent, strict=False):
+            if (one.call, one.request) != (other.call, other.request):
+                return Comparison(found, has_diverged=True)
+            if _ends_comparison(one) or _ends_comparison(other):
+                return Comparison(found, has_diverged=False)
+            if one.answer != other.answer:
+                fields = _fields(meaning(one, lacking), meaning(other, lacking), "")
+                found += [Difference(step, one.call, *field) for field in itertools.islice(fields, 1)]
+        if len(first.sent) != len(second.sent) or first.status != second.status:
+            return Comparison(found, has_diverged=True)
+    return Comparison(found, has_diverged=False)
+
+
+def _ends_comparison(sent: Sent) -> bool:
+    """Return whether later answers depend on timing: on a waiting lock, on the collection, or on a slow feed."""
+    return sent.call == "safe-point" or "waiting" in sent.answer or "stalled" in sent.answer
+
+
+def meaning(sent: Sent, lacking: Collection[str] = ()) -> Message:
+    """Return an answer without wording, the fields that a build lacks, and an order that TiKV does not promise."""
+    answer = {name: _plain(name, value, lacking) for name, value in sent.answer.items() if name not in _IGNORED}
+    if answer.get("key") == "?":  # it is about a key of another program, which differs from run to run
+        return {"key": "?"}
+    if "events" in answer:
+        rows = [
+            {"error": _TEXT} if "error" in each else each for each in answer.pop("events") if "resolved" not in each
+        ]
+        rows.sort(key=lambda row: (row.get("key", ""), row.get("start_ts", 0), row.get("type", "")))
+        return answer | ({"rows": rows} if rows else {})
+    return answer
+
+
+def _plain(name: str, value: Any, lacking: Collection[str]) -> Any:
+    if isinstance(value, dict):
+        fields = {key: _plain(key, each, lacking) for key, each in value.items() if key not in lacking}
+        if "conflict" in fields or "commit_ts_expired" in fields:  # a text beside these only repeats them
+            fields.pop("retryable", None)
+        return fields
+    if isinstance(value, list):
+        items = [_plain(name, each, lacking) for each in value]
+        return sorted(items, key=lambda lock: lock.get("lock_version", 0)) if name == "shared_lock_infos" else items
+    is_foreign = isinstance(value, str) and value.startswith("?")  # such as a key with its prefix and a real timestamp
+    return _TEXT if name in _WORDING else "?" if is_foreign else value
+
+
+def _fields(old: Any, new: Any, path: str) -> Iterator[tuple[str, Any, Any]]:
+    if isinstance(old, dict) and isinstance(new, dict):
+        for name in sorted(old.keys() | new.keys(), key=lambda name: (name not in ("error", "errors"), name)):
+            yield from _fields(old.get(name), new.get(name), f"{path}.{name}".removeprefix("."))
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for one, other in zip(old, new, strict=True):
+            yield from _fields(one, other, path)
+    elif old != new:
+        yield path, old, new
+
+
+def _trend(old: Any, new: Any) -> str:
+    if isinstance(old, list) and isinstance(new, list):
+        more, fewer = (new, old) if len(new) > len(old) else (old, new)
+        extra = next((each for each in more if each not in fewer), more[-1])
+        return f"{'more' if more is new else 'fewer'} ({_sort_of(extra)})"
+    if type(old) is type(new) is int:
+        return "higher" if new > old else "lower"
+    before, after = _sort_of(old), _sort_of(new)
+    return "other" if before == after else f"{before} to {after}"
+
+
+def _sort_of(value: Any) -> str:
+    """Return the name of an enum or of an error, or else only whether there is a value."""
+    if isinstance(value, list):
+        return _sort_of(value[0])
+    if isinstance(value, dict):
+        errors = [name for name, each in value.items() if isinstance(each, dict) or each == _TEXT]
+        return value.get("type") or next(iter(errors), "set")
+    if isinstance(value, str) and value[:1].isupper():
+        return value
+    return _MISSING if value is None else "set"

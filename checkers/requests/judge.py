@@ -1,0 +1,82 @@
+"""The verdict on a program of single requests, for one build or two."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.checkers.requests.answers import judge_answers
+from quorumquake.checkers.requests.differences import Difference, compare
+from quorumquake.checkers.requests.feed import judge_feed, judge_stalls
+from quorumquake.checkers.requests.history import History, exchanges_in
+from quorumquake.checkers.requests.raw import judge_raw
+from quorumquake.checkers.requests.transactions import judge_records, judge_transactions
+from quorumquake.checkers.store.programs import STUCK, Violation
+from quorumquake.harness.core.requests import UNANSWERED
+from quorumquake.harness.core.steps import StepOutcome, Trace
+from quorumquake.harness.core.text import printable
+
+CHANGE: Final = "change"
+OTHER_BUILD: Final = "the build of --against"
+OF_OTHER: Final = " of --against"  # follows the name of a node of that build
+_SHOWN: Final = 120  # characters of a value in a sentence
+
+
+def violations_in(trace: Trace) -> list[Violation]:
+    """Return the first promise that each build has broken. If both keep all, return their differences."""
+    broken = broken_promise(trace.outcomes)
+    if not trace.against:
+        return [broken] if broken else []
+    found = [broken] if broken else []
+    if (other := broken_promise(trace.against)) and not (broken and broken.rule == other.rule):
+        explanation = f"In {OTHER_BUILD}: {other.explanation}"
+        found.append(msgspec.structs.replace(other, explanation=explanation, about=OTHER_BUILD))
+    return found or [_as_change(each) for each in compare(trace.against, trace.outcomes, trace.lacking).differences]
+
+
+def broken_promise(outcomes: Sequence[StepOutcome]) -> Violation | None:
+    """Return the first promise that the answers of one build break."""
+    if outcomes[-1].status != "ok":  # without the last records, nobody knows which transactions have committed
+        return next(itertools.chain(judge_stalls(exchanges_in(outcomes)), _why_stopped(outcomes)), None)
+    history = History(outcomes)
+    judges = (judge_records, judge_transactions, judge_answers, judge_feed)
+    return next(itertools.chain(*(judge(history) for judge in judges), judge_raw(history.exchanges)), None)
+
+
+def _why_stopped(outcomes: Sequence[StepOutcome]) -> Iterator[Violation]:
+    """Yield the fault of TiKV that has ended a program early, if it is one."""
+    step, outcome = next((step, each) for step, each in enumerate(outcomes, start=1) if each.status == "info")
+    if not outcome.sent:
+        return
+    last = outcome.sent[-1]
+    if last.answer == {"error": UNANSWERED}:
+        yield Violation(STUCK, (step,), f"The store did not complete {last.call}, although only this program ran.")
+    elif "Flashback" in last.call:
+        yield Violation("wrong-error", (step,), f"The flashback failed: {printable(last.answer['error'], _SHOWN)}")
+    # Shared locks on each other's primary keys hide the status of both (docs/findings/shared-lock-hides-commit.md).
+    elif last.call == "KvScanLock" and not any(map(_is_hidden, (each.answer for each in outcome.sent))):
+        words = "A lock stays, although the garbage collection has resolved it by force several times."
+        yield Violation("lock-stays", (step,), words)
+
+
+def _is_hidden(answer: dict[str, Any]) -> bool:
+    error = answer.get("error")
+    return isinstance(error, dict) and "shared_lock_infos" in error.get("primary_mismatch", {}).get("lock_info", {})
+
+
+def _as_change(difference: Difference) -> Violation:
+    old, new = (_in_words(each) for each in (difference.old, difference.new))
+    words = (
+        f"In the answer to {difference.call}, {difference.path} is {old} in {OTHER_BUILD}, and {new} in the tested"
+        " build. Both keep the promises in this program."
+    )
+    return Violation(CHANGE, (difference.step,), words, about=difference.about)
+
+
+def _in_words(value: Any) -> str:
+    if isinstance(value, list):
+        return f"a list of {len(value)}"
+    return "absent" if value is None else "present" if isinstance(value, dict) else printable(str(value), _SHOWN)

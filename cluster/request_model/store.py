@@ -1,0 +1,159 @@
+"""The whole model: it passes each call to its method, and plays the events of the store."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorumquake.cluster.request_model.feed import Feed
+from quorumquake.cluster.request_model.flashback import Flashback
+from quorumquake.cluster.request_model.locks import Locks
+from quorumquake.cluster.request_model.prewrite import Prewrites
+from quorumquake.cluster.request_model.raw import Raw
+from quorumquake.cluster.request_model.reads import Reads
+from quorumquake.cluster.request_model.records import PESSIMISTIC, ModelPanic, Refused, Row, Write
+from quorumquake.harness.core.requests import END, FIRST, Ask, Message, after_pause
+
+__all__ = ["ModelPanic", "ModelStore"]
+
+_METHODS: Final = {
+    "KvGet": "get",
+    "KvBatchGet": "batch_get",
+    "KvScan": "scan",
+    "KvBufferBatchGet": "buffer_batch_get",
+    "KvScanLock": "scan_lock",
+    "MvccGetByKey": "mvcc_by_key",
+    "MvccGetByStartTs": "mvcc_by_start_ts",
+    "KvPessimisticLock": "pessimistic_lock",
+    "KVPessimisticRollback": "pessimistic_rollback",
+    "KvPrewrite": "prewrite",
+    "KvFlush": "flush",
+    "KvCommit": "commit",
+    "KvBatchRollback": "batch_rollback",
+    "KvCleanup": "cleanup",
+    "KvCheckTxnStatus": "check_txn_status",
+    "KvCheckSecondaryLocks": "check_secondary_locks",
+    "KvResolveLock": "resolve_lock",
+    "KvTxnHeartBeat": "heart_beat",
+    "BroadcastTxnStatus": "broadcast_txn_status",
+    "KvPrepareFlashbackToVersion": "prepare_flashback",
+    "KvFlashbackToVersion": "flashback",
+    "RawGet": "raw_get",
+    "RawGetKeyTTL": "raw_get_key_ttl",
+    "RawBatchGet": "raw_batch_get",
+    "RawPut": "raw_put",
+    "RawBatchPut": "raw_batch_put",
+    "RawCompareAndSwap": "raw_compare_and_swap",
+    "RawDelete": "raw_delete",
+    "RawBatchDelete": "raw_batch_delete",
+    "RawDeleteRange": "raw_delete_range",
+    "RawScan": "raw_scan",
+    "RawBatchScan": "raw_batch_scan",
+    "RawChecksum": "raw_checksum",
+    "queue": "queue",
+    "wake": "wake",
+    "subscribe": "subscribe",
+    "drain": "drain",
+    "begin": "begin",
+    "pause": "pause",
+    "resume": "resume",
+    "set": "configure",
+    "split": "split",
+    "merge": "merge",
+    "change-leader": "change_leader",
+    "restart": "restart",
+    "safe-point": "set_safe_point",
+    "compact": "compact",
+}
+_WITH_ERROR_LIST: Final = {"KvPrewrite", "KvFlush", "KvPessimisticLock", "queue", "wake"}
+_IN_MEMORY_LOCKS: Final = ("pessimistic-txn.pipelined", "pessimistic-txn.in-memory")
+
+
+class ModelStore(Reads, Locks, Prewrites, Flashback, Feed, Raw):
+    """One store, which serves one program."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.border = END
+        self.safe_point = 0
+        self.settings: Message = {}
+
+    def answer(self, ask: Ask) -> Message:
+        """Return TiKV's answer to a request, or raise ``ModelPanic``. A refused request changes no row."""
+        call = ask.call
+        self.region = (FIRST, self.border) if ask.at < self.border else (self.border, END)
+        if self.region in self.in_flashback and call.startswith(("Kv", "KV", "queue")) and "Flashback" not in call:
+            return {"region_error": {"flashback_in_progress": {}}}
+        self.before = dict(self.rows)
+        try:
+            answer = getattr(self, _METHODS[call])(ask.request)
+        except Refused as refused:
+            self.undo()
+            return {"errors": [refused.error]} if call in _WITH_ERROR_LIST else {"error": refused.error}
+        if self.subscriptions:
+            self.publish()
+        self.serve_waiters()
+        return answer
+
+    def begin(self, _: Message) -> Message:
+        """Answer ``begin``."""
+        return {}
+
+    def pause(self, request: Message) -> Message:
+        """Answer ``pause``."""
+        self.pd_ts = after_pause(request.get("clock", 0)) - 1
+        self.expire()
+        return {}
+
+    def resume(self, _: Message) -> Message:
+        """Answer ``resume``."""
+        self.raise_max_ts(self.pd_ts + 1)
+        return {}
+
+    def configure(self, request: Message) -> Message:
+        """Answer ``set``."""
+        self.settings.update(request)
+        return {}
+
+    def split(self, request: Message) -> Message:
+        """Answer ``split``."""
+        self.border = request["key"]
+        self.end_feeds("epoch_not_match")
+        return {}
+
+    def merge(self, _: Message) -> Message:
+        """Answer ``merge``."""
+        self.border = END
+        self.end_feeds("epoch_not_match")
+        return {}
+
+    def change_leader(self, _: Message) -> Message:
+        """Answer ``change-leader``. The cache of committed transactions stays, although TiKV's would not move."""
+        self.end_feeds("not_leader")
+        return {}
+
+    def restart(self, _: Message) -> Message:
+        """Answer ``restart``. The store loses its cache, and the pessimistic locks if it keeps them in memory."""
+        self.committed.clear()
+        self.end_feeds("disconnected")
+        if all(self.settings.get(name) not in {False, "false"} for name in _IN_MEMORY_LOCKS):
+            for key, row in self.before.items():
+                if row.exclusive and row.exclusive.kind == PESSIMISTIC:
+                    self.unlock(key, row.exclusive.start_ts)
+        return {}
+
+    def set_safe_point(self, request: Message) -> Message:
+        """Answer ``safe-point``."""
+        self.safe_point = max(self.safe_point, request.get("safe_point", 0))
+        return {}
+
+    def compact(self, _: Message) -> Message:
+        """Answer ``compact``."""
+        self.rows = {key: replace(row, writes=self.surviving_writes(row)) for key, row in self.rows.items()}
+        return {}
+
+    def surviving_writes(self, row: Row) -> tuple[Write, ...]:
+        """Return the records after the safe point, and the put that a read at the safe point sees."""
+        visible = row.visible(self.safe_point)
+        return tuple(write for write in row.writes if write.commit_ts > self.safe_point or write is visible)

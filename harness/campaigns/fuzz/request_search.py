@@ -1,0 +1,163 @@
+"""The search for programs of single requests. It adds the differences of two builds to the search of ``fuzz``."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.checkers.requests.differences import compare
+from quorumquake.checkers.requests.judge import CHANGE, violations_in
+from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
+from quorumquake.harness.campaigns.fuzz.requests.ahead import DrawsAhead, Order
+from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
+from quorumquake.harness.campaigns.fuzz.tally import Form
+from quorumquake.harness.core.request_steps import ALONE, EVENTS
+from quorumquake.harness.core.steps import Program, Trace
+from quorumquake.harness.outcomes.fuzz import FuzzFinding
+
+_BATCHES: Final = (25, 60, 120)  # programs; a larger batch has rarer ones and waits less, but is judged later
+_FULL_EVERY: Final = 4  # batches; the others lack restarts, which stop all programs, and the steps of costly findings
+_WAITING_EVERY: Final = 3  # programs; if all that wait began together, they would fill the lanes
+_CONFIRMATIONS: Final = 2  # runs in which a difference must repeat
+_FINDINGS_ALIKE: Final = 2  # of one rule; later programs count for the first, whatever steps they have
+_FOR_TIKV: Final = ("subscribe", "queue")  # the other calls in lower case are no requests of a client
+_FREQUENT: Final = 0.1  # of the programs; a change that shows in more is avoided
+
+
+class RequestSearch(FuzzSearch):
+    """Draws programs of single requests, and groups what they show. ``ahead`` only saves time."""
+
+    ahead: DrawsAhead | None = None
+
+    def _draw_programs(self, size: int) -> list[Program]:
+        del size  # the time limit cuts the last batch short
+        order = self._order(self.tally.drawn)
+        return _arranged(self.ahead.draw(order, self._order(order.number + 1)) if self.ahead else order.draw())
+
+    def _order(self, number: int) -> Order:
+        result = self.tally.result
+        costly = [
+            each
+            for each in self._shrunk()
+            if each.programs > _FREQUENT * result.drawn or each.anomaly in (CRASH, STUCK)
+        ]
+        size = _BATCHES[min(number, len(_BATCHES)) - 1]
+        left_out = frozenset({*result.left_out, *(["restart"] if number % _FULL_EVERY else ())})
+        avoided = tuple(each.trace.program.kinds for each in costly if number % _FULL_EVERY)
+        return Order(self.tally.seed, number, size, left_out, avoided)
+
+    def _cuts_batches(self) -> bool:
+        return True
+
+    def _violations(self, trace: Trace) -> list[Violation]:
+        return violations_in(trace)
+
+    def _count(self, traces: Sequence[Trace | None]) -> list[Trace]:
+        done = super()._count(traces)
+        result = self.tally.result
+        for trace in done:
+            result.requests += sum(
+                sent.call in _FOR_TIKV or not sent.call.islower() for each in trace.outcomes for sent in each.sent
+            )
+            result.diverged += (
+                bool(trace.against) and compare(trace.against, trace.outcomes, trace.lacking).has_diverged
+            )
+        return done
+
+    def _judge(self, traces: Sequence[Trace | None]) -> None:
+        for trace in filter(None, traces):
+            seen = set()
+            for violation in violations_in(trace):
+                is_first = violation.rule != CHANGE or not seen
+                if violation.likeness not in seen and not self._examine(trace, violation, is_first=is_first):
+                    break
+                seen.add(violation.likeness)
+
+    def _violations_to_repeat(self, trace: Trace, repetitions: Sequence[Trace]) -> list[Violation]:
+        """Return the broken promises of a repetition, or else its first difference if each build agrees with itself."""
+        violations = violations_in(trace)
+        if not violations or violations[0].rule != CHANGE:
+            return violations
+        is_stable = len(repetitions) > 1 and all(_agree(trace, each) for each in repetitions)
+        self.tally.result.unstable += not is_stable
+        return violations[:1] if is_stable else []
+
+    def _examine(self, trace: Trace, violation: Violation, *, is_first: bool) -> bool:
+        """Count a violation for a finding, or shrink it into one. Return whether the program is stable.
+
+        A difference that follows another one may be its consequence. Shrinking tells: it then keeps both.
+        """
+        failure = self._finding(trace, violation)
+        if not is_first and (self._follows(violation) or time.monotonic() > self._end):
+            return True
+        if earlier := self._finding_for(trace, violation):
+            earlier.programs += 1
+            return True
+        if violation.rule == CHANGE:
+            again = self.run([trace.program] * _CONFIRMATIONS)
+            if not all(each and _agree(trace, each) for each in again):
+                self.tally.result.unstable += not self.must_stop()
+                return False
+        if not self._spare(failure):
+            self._shrink(trace, violation, self._hurry_s if self.policy.may_hurry(failure) else math.inf)
+        return True
+
+    def _follows(self, violation: Violation) -> bool:
+        shrunk = self._shrunk()
+        return any(
+            form.likeness == violation.likeness != shrunk[form.finding].violation.likeness for form in self.tally.forms
+        )
+
+    def _finding_for(self, trace: Trace, violation: Violation) -> FuzzFinding | None:
+        """Return the finding of the same change, or that of the same rule whose kinds the program has."""
+        if violation.rule == CHANGE:
+            findings = self.tally.result.findings
+            return next((each for each in findings if each.violation.likeness == violation.likeness), None)
+        shrunk = self._shrunk()
+        forms = [form for form in self.tally.forms if form.likeness == shrunk[form.finding].violation.likeness]
+        alike = [form for form in forms if form.likeness == violation.likeness]
+        if fitting := next((form for form in alike if form.kinds <= trace.program.kinds), None):
+            return shrunk[fitting.finding]
+        new = sorted({form.finding for form in alike if not self.policy.accepts(shrunk[form.finding])})
+        return shrunk[new[0]] if len(new) >= _FINDINGS_ALIKE else None
+
+    def _keep_shrunk(self, finding: FuzzFinding, forms: Sequence[Program]) -> FuzzFinding | None:
+        """Keep a shrunk finding, unless an earlier difference in its program causes it."""
+        violation = finding.violation
+        if violation.rule == CHANGE and finding.shown < finding.repeated:
+            self.tally.result.unstable += 1
+            return None
+        cause = violations_in(finding.trace)[0]
+        if violation.rule != CHANGE or cause.likeness == violation.likeness:
+            return super()._keep_shrunk(finding, forms)
+        if not self._finding_for(finding.trace, cause):
+            self._examine(finding.trace, cause, is_first=True)
+        if (earlier := self._finding_for(finding.trace, cause)) and earlier.is_shrunk:
+            place = self._shrunk().index(earlier)
+            self.tally.forms.append(Form(violation.rule, False, forms[-1].kinds, place, violation.about))
+        return earlier
+
+    def _is_failing(self, program: Program, like: Violation, *, is_reliable: bool) -> tuple[Trace, Violation] | None:
+        """Run a reliable program once, and a second time only if it fails: only its steps decide its answers."""
+        if not is_reliable:
+            return super()._is_failing(program, like, is_reliable=False)
+        first, _ = self._failures(program, like, 1)
+        return first[0] if first and self._failures(program, like, 1)[0] else None
+
+
+def _arranged(programs: Sequence[Program]) -> list[Program]:
+    """Return a batch in its order. The programs that wait begin early, so that the others can use that time."""
+    alone = [each for each in programs if each.kinds & ALONE]
+    waiting = [each for each in programs if each.kinds & EVENTS.keys() and not each.kinds & ALONE]
+    others = [each for each in programs if each.kinds.isdisjoint(EVENTS)]
+    for number, program in enumerate(waiting):
+        others.insert(number * _WAITING_EVERY, program)
+    return sorted(alone, key=lambda each: "restart" not in each.kinds) + others
+
+
+def _agree(one: Trace, other: Trace) -> bool:
+    """Return whether each build has given the same answers in two runs of a program."""
+    comparisons = (compare(one.outcomes, other.outcomes), compare(one.against, other.against))
+    return not any(each.differences or each.has_diverged for each in comparisons)

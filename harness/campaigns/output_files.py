@@ -1,0 +1,18 @@
+"""Writes the files that the user asked for, so that a failure to write one hides no verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
+from quorumquake.reports.console import say
+
+
+def try_writing(write: Callable[[], object], code: ExitCode) -> ExitCode:
+    """Call ``write``, and return ``code``. If it fails, print why, and return the worse of that and ENVIRONMENT."""
+    try:
+        write()
+    except (EnvironmentFailure, OSError) as error:
+        say(f"quorumquake: {describe(error)[0]}")
+        return worst_code([code, ExitCode.ENVIRONMENT])
+    return code

@@ -1,0 +1,41 @@
+"""The sorts of rounds. No other module outside ``sorts/`` imports one."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorumquake.harness.campaigns.rounds.sort import Sort
+from quorumquake.harness.campaigns.rounds.sorts.added_bank import AddedBank
+from quorumquake.harness.campaigns.rounds.sorts.focused import Focused
+from quorumquake.harness.campaigns.rounds.sorts.follow_up import FollowUp
+from quorumquake.harness.campaigns.rounds.sorts.guided import Guided
+from quorumquake.harness.campaigns.rounds.sorts.outage import WithOutage
+from quorumquake.harness.campaigns.rounds.sorts.programs import Programs
+from quorumquake.harness.campaigns.rounds.sorts.single_requests import SingleRequests
+from quorumquake.harness.campaigns.rounds.tally import Recipe
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.text import printable
+
+# A search offers each round to the sorts in this order, and the first one that is due draws it.
+SORTS: Final[tuple[Sort, ...]] = (
+    AddedBank(),
+    FollowUp(),
+    SingleRequests(),
+    WithOutage(),
+    Programs(),
+    Focused(),
+    Guided(),  # always due, so it stays the last
+)
+
+
+def sort_of(recipe: Recipe) -> Sort:
+    """Return the sort that carries out a round. Raise a UsageError if this version lacks that sort."""
+    for sort in SORTS:
+        if sort.name == recipe.sort:
+            return sort
+    raise UsageError(f"the search has a round of the unknown sort {printable(recipe.sort)}: use a newer quorumquake")
+
+
+def reserved_nemeses() -> tuple[str, ...]:
+    """Return the nemeses that only one sort draws."""
+    return tuple(name for sort in SORTS for name in sort.own_nemeses)

@@ -1,0 +1,25 @@
+"""Chooses how long a round tests, from the time that earlier rounds needed to start, stop and check."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from statistics import median
+from typing import Final
+
+from quorumquake.harness.campaigns.rounds.tally import Round
+
+_TESTING_PER_OVERHEAD: Final = 4  # so the overhead is a fifth of the time
+_FIRST_OVERHEAD_S: Final = 30.0  # the estimate until a round has been measured
+_OVERHEAD_MARGIN: Final = 1.2  # the next cluster may start more slowly than the earlier ones
+SHORTEST_S: Final = 90  # a round needs time for several faults of each kind
+_LONGEST_S: Final = 600  # several rounds make up for one very slow start, such as one that pulled the images
+
+
+def next_length_s(rounds: Sequence[Round]) -> int:
+    """Return how long the next round must test, so that the overhead of all rounds is at most a fifth of their time."""
+    measured = [each.overhead_s for each in rounds if each.testing_s]
+    expected_s = _OVERHEAD_MARGIN * median(measured) if measured else _FIRST_OVERHEAD_S
+    overhead_s = sum(each.overhead_s for each in rounds) + expected_s
+    missing_s = _TESTING_PER_OVERHEAD * overhead_s - sum(each.testing_s for each in rounds)
+    return min(max(math.ceil(missing_s), SHORTEST_S), _LONGEST_S)

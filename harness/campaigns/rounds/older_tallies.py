@@ -1,0 +1,60 @@
+"""Translates between tallies that name the sorts of their rounds, and those up to fb8234cf, which do not.
+
+A new sort needs nothing here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from quorumquake.harness.campaigns.tally import Count, Tally
+
+
+def sort_of_older_round(workload: str, nemeses: Sequence[str], theme: str) -> str:
+    """Return the name of the sort that carries out a recipe which names none."""
+    if workload == "fuzz":
+        return "programs"
+    if theme:
+        return "outage" if "outage" in nemeses else "focused"
+    return "guided"
+
+
+class TallyBySort(Tally, kw_only=True):
+    """What a tally keeps for each sort, beside the released fields that say the same for single sorts.
+
+    Attributes:
+        sorts_drawn: how many rounds each sort has drawn. Change it through ``count_round``.
+        themes: the themes of each sort that the machines offer. Change them through ``set_themes``.
+        follow_ups: for the label of a broken rule, the numbers of the rounds that were drawn to show its harm.
+    """
+
+    sorts_drawn: dict[str, Count] = msgspec.field(default_factory=dict)
+    themes: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
+    follow_ups: dict[str, list[int]] = msgspec.field(default_factory=dict)
+    outages: tuple[str, ...] = ()
+    outages_drawn: Count = 0
+    banks_added: Count = 0
+
+    def __post_init__(self) -> None:
+        """Derive from the released fields what an older tally lacks."""
+        if self.outages and not self.themes:
+            self.themes = {"outage": self.outages}
+        if self.drawn and not self.sorts_drawn:
+            follow_ups = sum(map(len, self.follow_ups.values()))
+            counts = {"bank": self.banks_added, "follow-up": follow_ups, "outage": self.outages_drawn}
+            # The other three sorts share their turns, so only the sum of their rounds matters.
+            self.sorts_drawn = counts | {"guided": max(0, self.drawn - sum(counts.values()))}
+
+    def count_round(self, sort: str) -> None:
+        """Count a round that this sort has drawn."""
+        self.drawn += 1
+        self.sorts_drawn[sort] = self.sorts_drawn.get(sort, 0) + 1
+        self.outages_drawn = self.sorts_drawn.get("outage", 0)
+        self.banks_added = self.sorts_drawn.get("bank", 0)
+
+    def set_themes(self, themes: Mapping[str, tuple[str, ...]]) -> None:
+        """Replace the themes of all sorts."""
+        self.themes = dict(themes)
+        self.outages = self.themes.get("outage", ())

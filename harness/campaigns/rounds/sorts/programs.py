@@ -1,0 +1,81 @@
+"""Rounds of ``quorumquake fuzz``, which runs short programs of transactions in place of a workload."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Final
+
+from quorumquake.cluster.api.raft import QUICK_TICK_MS
+from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
+from quorumquake.harness.campaigns.rounds.choices import draw_limits, draw_nemeses
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.sort import Repeat, Sort, Turn
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round
+from quorumquake.harness.config.given_options import read_options
+from quorumquake.harness.config.options import RUN, SERVERS
+from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.history.fault_table import nemesis_row
+from quorumquake.nemesis.registry import names_of
+
+FUZZ: Final = "fuzz"  # stands for the workload in tallies and reports
+_EVERY: Final = 6  # turns; about that share of TiKV's past bugs needed only the transactional API
+# The search judges a release of TiKV. Each round would meet the same mistakes of client-go (docs/findings.md), and
+# they cannot hide anything in another program.
+_OPTIONS: Final = {"client-anomalies": "ignore", "extremes": True}
+_LEFT_OUT_STEPS: Final = ("open-reverse-scan",)
+
+
+class Programs(Sort):
+    """A search for failing programs. Half of these rounds have the change feed, and half have faults."""
+
+    name = "programs"
+    trials = "programs"
+    shares_turns = True
+
+    def is_due(self, turn: Turn) -> bool:
+        """Take every sixth turn, from the third one."""
+        return turn.may_choose_load and turn.number % _EVERY == _EVERY // 2
+
+    def draw(self, turn: Turn) -> Recipe:
+        """Draw the options of ``fuzz``. With faults, the stores elect their leaders quickly."""
+        stream = turn.stream
+        seed = stream.below(2**32)
+        options = draw_limits(stream, turn.given) | {"change-feed": stream.chance(1, 2)}
+        fitting = [name for name in turn.nemeses if nemesis_row(name).fits_programs]
+        if not fitting or stream.chance(1, 2):
+            return Recipe(FUZZ, seed, options=options)
+        if "tick-ms" not in turn.given:
+            options["tick-ms"] = QUICK_TICK_MS
+        return Recipe(FUZZ, seed, draw_nemeses(stream, fitting, ()), options)
+
+    def options(self, order: RoundOrder) -> dict[str, Any]:
+        """Return the options of ``fuzz``, without its folder."""
+        return _OPTIONS | options_of_round(order) | {"without": (*_LEFT_OUT_STEPS, *order.recipe.without)}
+
+    def run(self, order: RoundOrder, scratch: str) -> Round:
+        """Carry out ``fuzz`` on a new cluster."""
+        recipe = order.recipe
+        options = self.options(order) | {"out": scratch}
+        outcome = ProgramTrial(None, options, order.accepted, will_move=True).carry_out()
+        ended = Round(order.number, recipe, outcome.code, outcome.findings, outcome.took_s, known=outcome.known)
+        ended.faults = outcome.faults
+        ended.unverified = [name for name in recipe.nemeses if name not in names_of(outcome.faults)]
+        return ended
+
+    def repeat(self, finding: Finding, folder: Path) -> Repeat | None:
+        """Return the program that has shown the finding, if one has."""
+        if not finding.program:
+            return None
+        file = folder / finding.program
+        return Repeat(file, [FUZZ, str(file), *finding.cluster_options])
+
+
+def options_of_round(order: RoundOrder) -> dict[str, Any]:
+    """Return the options of ``fuzz`` that the search has drawn, and those that the user has fixed."""
+    recipe = order.recipe
+    options = read_options({**recipe.options, "nemesis": recipe.nemeses}, RUN | SERVERS)
+    options |= order.without_rules().given
+    options["broken-rules"] = order.given.get("broken-rules", "report")
+    options.pop("known", None)  # the order has its entries
+    options.pop("no-keep-data", None)  # programs keep none
+    return options | {"seed": recipe.seed, "time-limit": float(order.length_s), "without": recipe.without}

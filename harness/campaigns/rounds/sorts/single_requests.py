@@ -1,0 +1,46 @@
+"""Rounds of ``quorumquake fuzz --requests``, whose programs send single requests with chosen timestamps."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorumquake.cluster.api.raft import USUAL_REPLICAS
+from quorumquake.cluster.tikv.releases import OLDEST, is_older
+from quorumquake.harness.campaigns.fuzz.trial import with_enough_stores
+from quorumquake.harness.campaigns.rounds.choices import SINGLE_REQUESTS, SMALL_LIMITS, version_in
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.ruled_out import WITH_REPLICAS, WITH_STORE_SETTINGS
+from quorumquake.harness.campaigns.rounds.sort import Turn
+from quorumquake.harness.campaigns.rounds.sorts.programs import Programs, options_of_round
+from quorumquake.harness.campaigns.rounds.tally import Recipe
+from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE
+
+_EVERY: Final = 8  # turns
+_ONE_IN: Final = 3  # of these rounds has three stores, and one has API version 2
+
+
+class SingleRequests(Programs):
+    """A search for programs of single requests. These have their own events, so the round has no nemesis."""
+
+    name = "single-requests"
+    ruled_out_by = (SMALL_LIMITS,)  # a store would refuse requests, drop locks or split regions by itself
+    shares_turns = False
+
+    def is_due(self, turn: Turn) -> bool:
+        """Take every eighth turn, from the first one. The promises are those of the releases that we support."""
+        return turn.may_choose_load and turn.number % _EVERY == 1 and not is_older(version_in(turn.given), OLDEST)
+
+    def draw(self, turn: Turn) -> Recipe:
+        """Draw the cluster. Only three stores have changes of leader, and only API version 2 has raw keys with TTL."""
+        stream = turn.stream
+        seed = stream.below(2**32)
+        options: dict[str, Any] = {}
+        if stream.chance(1, _ONE_IN) and turn.given.keys().isdisjoint(("replicas", *WITH_REPLICAS)):
+            options["kv"] = USUAL_REPLICAS
+        if stream.chance(1, _ONE_IN) and turn.given.keys().isdisjoint(WITH_STORE_SETTINGS):
+            options["keyspace"] = DEFAULT_KEYSPACE
+        return Recipe(SINGLE_REQUESTS, seed, options=options)
+
+    def options(self, order: RoundOrder) -> dict[str, Any]:
+        """Return the options of ``fuzz --requests``."""
+        return with_enough_stores(options_of_round(order)) | {"requests": True}

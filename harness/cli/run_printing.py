@@ -1,0 +1,102 @@
+"""What a command prints before, during and after one run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import closing
+from pathlib import Path
+
+from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.campaigns.batch import announce_notes
+from quorumquake.harness.check.memory_estimate import forecast
+from quorumquake.harness.cli.run_checks import run_output
+from quorumquake.harness.config.command_options import (
+    DetailedOutput,
+)
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.text import count
+from quorumquake.harness.run.clusters import settings_of
+from quorumquake.harness.run.plan import Plan, unused_modes, used_client
+from quorumquake.harness.run.run import Finished
+from quorumquake.harness.run.run import run as run_plan
+from quorumquake.harness.run.scenario import scenario_of, write_scenario
+from quorumquake.harness.run.stored import features_of
+from quorumquake.reports.console import as_json, say, show
+from quorumquake.reports.first_screen import some_of
+from quorumquake.reports.progress import LiveLine
+from quorumquake.reports.wording import left_out_words, planned_faults, tested_cluster
+from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_of
+
+
+def print_plan(plan: Plan, command: str, output_format: str | None, save_scenario: Path | None) -> None:
+    """Print the fault schedule of a dry run below the ``command`` that would run it, and save its scenario if asked."""
+    _announce_skipped_faults(plan)
+    _announce_settings(plan)
+    forecast_memory(plan.spec)
+    if save_scenario:
+        write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule))
+    show(
+        as_json(plan.schedule) if output_format == "json" else f"# {command}\n{plan.schedule.describe() or 'no faults'}"
+    )
+
+
+def _skipped_faults(plan: Plan) -> Mapping[str, str]:
+    """Return the faults that a run would draw, but that its real cluster lacks, each with the reason."""
+    return plan.selection.skipped if not plan.spec.simulated and plan.spec.faults is None else {}
+
+
+def _announce_skipped_faults(plan: Plan) -> None:
+    """Print the faults that the run leaves out, because a real cluster lacks them or the time limit is too short."""
+    if _skipped_faults(plan):
+        say(f"faults that are not available here: {plan.selection.describe_skipped()}")
+    if plan.spec.left_out:
+        say(left_out_words(plan.spec.left_out))
+
+
+def _announce_settings(plan: Plan) -> None:
+    for note in plan.notes:
+        say(note)
+    announce_notes([plan.cluster], [plan.spec])
+    if settings := settings_of(plan.spec):
+        say(f"settings of TiKV: {', '.join(settings)}")
+    announce_load(plan.spec)
+
+
+def announce_load(spec: RunSpec) -> None:
+    """Print the load that ``--rate auto`` has chosen."""
+    if spec.has_auto_rate:
+        say(
+            f"--rate auto: {count(spec.concurrency, 'client')} without pauses, up to {spec.rate:,g} operations a second"
+        )
+
+
+def forecast_memory(spec: RunSpec) -> None:
+    """Print a warning if the check of the run will need much memory."""
+    if sentence := forecast(features_of(spec)):
+        say(sentence)
+
+
+def run_and_print(plan: Plan, output: DetailedOutput) -> Finished:
+    """Announce a run, carry it out with a progress line, and print its outcome as text or JSON."""
+    spec = plan.spec
+    faults = planned_faults(spec.nemesis, details=output.details)
+    if kubernetes := facilities_of(plan.cluster).kubernetes:
+        say(kubernetes.whereabouts())
+    say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")
+    _announce_skipped_faults(plan)
+    _announce_settings(plan)
+    forecast_memory(spec)
+    if judges_only_timestamps(plan.workload):
+        name = type(plan.workload).__name__
+        say(f"{name} has neither `kind` nor `checkers`: only the timestamps of its transactions are checked")
+    with closing(LiveLine(spec.time_limit_ns, details=output.details)) as line:
+        finished = run_plan(plan, line)
+    if finished.failure:
+        say(finished.failure)
+    modes = unused_modes(spec) if traits_of(plan.workload).has_transactions else ""
+    untested = [some_of(list(_skipped_faults(plan)), after=": not available here"), modes]
+    text = run_output(finished.results, finished.history, output, finished.folder, spec=spec, untested=untested)
+    show(text.rstrip("\n"))
+    if modes and finished.results.valid is True and (output.details or output.format == "json"):
+        say(modes)
+    return finished

@@ -1,0 +1,1 @@
+"""Runs on SQL databases and on HTTP services. ``harness.tested_system`` loads these modules by name."""

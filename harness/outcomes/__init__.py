@@ -1,0 +1,1 @@
+"""The records that campaigns keep of their outcomes. They lie below ``reports``, which only shows them."""

@@ -1,0 +1,268 @@
+"""Decides what differs between the runs of two releases, A and B: the verdicts and the measured numbers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.outcomes.change import (
+    Change,
+    geometric_mean,
+    is_more_frequent,
+    measure_change,
+    medians,
+    percent,
+    rounded,
+    seeds_needed,
+)
+from quorumquake.harness.outcomes.lockstep import LockstepSearches
+from quorumquake.harness.outcomes.upgrade_costs import NodeCost
+
+ERROR: Final = 0.01  # probability that a comparison of equal releases shows a difference
+SEEDS: Final = 8  # on each side, enough for the intervals of 64 numbers; docs/how-to/releases.md names it
+WORSE: Final = "worse"
+BETTER: Final = "better"
+SAME: Final = "no difference"
+TOO_FEW: Final = "too few seeds"
+AFTER: Final = "recovery after "  # precedes the kind of fault in the name of a measure
+THROUGHPUT: Final = "throughput"
+_LABELS: Final = {  # of the measures, in this order; the recoveries follow
+    "p50": "latency p50",
+    "p95": "latency p95",
+    "p99": "latency p99",
+    THROUGHPUT: THROUGHPUT,
+    "unavailable": "longest outage",
+}
+
+
+class ComparedRun(msgspec.Struct):
+    """A run that takes part in a comparison.
+
+    Attributes:
+        test: the workload and the faults.
+        verdict: ``valid``, ``anomaly``, ``unknown`` or ``failed``.
+        measures: as of ``reports.statistics.measure``, with the recovery after each kind of fault.
+        known: the bugs that explain further anomalies, see ``--known``.
+    """
+
+    folder: str
+    test: str
+    seed: int
+    verdict: str
+    anomalies: list[str]
+    measures: dict[str, float]
+    history_sha256: str
+    known: list[str] = []
+
+
+class Side(msgspec.Struct):
+    """One of the two releases: the path that the user gave, facts for the header, and the runs."""
+
+    path: str
+    facts: dict[str, str]
+    runs: list[ComparedRun]
+
+
+class Difference(msgspec.Struct):
+    """How a measure differs.
+
+    Attributes:
+        measure: the key in ``ComparedRun.measures``.
+        a: the median of the runs of A, in seconds or operations per second; see ``change.medians``.
+        b: the median of the runs of B.
+        change: the ratio of ``b`` to ``a``.
+        state: ``worse``, ``better``, ``no difference`` or ``too few seeds``.
+    """
+
+    measure: str
+    a: float
+    b: float
+    change: Change
+    state: str
+
+    @property
+    def label(self) -> str:
+        """The measure in words."""
+        return _LABELS.get(self.measure, self.measure)
+
+    @property
+    def percent(self) -> str:
+        """The change from side A's rounded value to B's, such as ``+4 %``; empty if there are too few seeds."""
+        return "" if self.state == TOO_FEW else percent(rounded(self.b) / rounded(self.a))
+
+
+class UpgradeRuns(msgspec.Struct):
+    """Runs that upgraded a cluster from A to B while clients worked: the path, the runs, what each node cost."""
+
+    path: str
+    runs: list[ComparedRun]
+    nodes: list[NodeCost]
+
+
+class AnomalyCount(msgspec.Struct):
+    """How many seeds led to an anomaly on each side; ``state`` is as for ``Difference``."""
+
+    name: str
+    a: int
+    b: int
+    state: str
+
+
+class KnownCount(msgspec.Struct):
+    """How many runs of each side, and of the upgrade, had an anomaly that is accepted as known."""
+
+    name: str
+    a: int
+    b: int
+    upgrade: int
+
+
+class Comparison(msgspec.Struct):
+    """What differs between A and B.
+
+    Attributes:
+        code: 1 if B is worse, 3 if the runs cannot show it, otherwise 0.
+        worse: what is worse in B, in words.
+        undecided: why the comparison is unknown, in sentences.
+        upgrade: the runs that upgraded A to B; None if there were none.
+        is_cost: whether only the runs of B had a rolling upgrade, so that the differences are what it costs.
+        lockstep: the searches that sent the same requests to A and B; None if there were none.
+    """
+
+    code: ExitCode
+    worse: list[str]
+    undecided: list[str]
+    notes: list[str]
+    a: Side
+    b: Side
+    anomalies: list[AnomalyCount]
+    differences: list[Difference]
+    known: list[KnownCount] = []
+    upgrade: UpgradeRuns | None = None
+    is_cost: bool = False
+    lockstep: LockstepSearches | None = None
+
+    @property
+    def sides(self) -> dict[str, Side]:
+        """The sides by name."""
+        return {"A": self.a, "B": self.b}
+
+
+def compare_sides(
+    a: Side,
+    b: Side,
+    notes: Sequence[str] = (),
+    *,
+    is_cost: bool = False,
+    upgrade: UpgradeRuns | None = None,
+    lockstep: LockstepSearches | None = None,
+) -> Comparison:
+    """Compare the measures and anomalies of two sides that did the same tests, and decide whether B is worse.
+
+    Equal releases seem to differ with probability ``ERROR``.
+
+    ``upgrade`` adds the findings of runs with a rolling upgrade, and ``lockstep`` those of single requests. ``notes``
+    and ``is_cost`` are passed on to the result, and do not affect the verdict.
+    """
+    common = _common_measures(a, b)
+    names = sorted({name for side in (a, b) for run in side.runs for name in run.anomalies})
+    error = ERROR / max(len(common) + len(names), 1)
+    differences = [_difference(name, _by_seed(a, b, name), error) for name in common]
+    anomalies = [_anomaly(name, _seeds_with(name, a), _seeds_with(name, b), error) for name in names]
+    worse = [f"{'more often' if each.a else 'a new anomaly,'} {each.name}" for each in anomalies if each.state == WORSE]
+    worse += [f"{each.label} ({each.percent})" for each in differences if each.state == WORSE]
+    undecided = _undecided(b, differences, max(SEEDS, seeds_needed(error)))
+    if upgrade:
+        found = sorted({name for run in upgrade.runs for name in run.anomalies})
+        worse += [f"{name} during the upgrade" for name in found]
+        if open_runs := [run for run in upgrade.runs if run.verdict in ("unknown", "failed")]:
+            undecided.append(f"{count(len(open_runs), 'run')} of the upgrade ended without a verdict.")
+    if lockstep:
+        worse += lockstep.worse
+        undecided += filter(None, [lockstep.undecided])
+    shared = [each.name for each in anomalies if each.a and each.b]
+    return Comparison(
+        code=ExitCode.ANOMALY if worse else ExitCode.UNKNOWN if undecided else ExitCode.VALID,
+        worse=worse,
+        undecided=undecided,
+        notes=[*([f"Both sides have runs with {listed(shared)}."] if shared else []), *notes],
+        a=a,
+        b=b,
+        anomalies=anomalies,
+        differences=differences,
+        known=_known(a.runs, b.runs, upgrade.runs if upgrade else []),
+        upgrade=upgrade,
+        is_cost=is_cost,
+        lockstep=lockstep,
+    )
+
+
+def _common_measures(a: Side, b: Side) -> list[str]:
+    """Return the measures that runs of the same test have on both sides."""
+    seen_a, seen_b = ({(run.test, name) for run in side.runs for name in run.measures} for side in (a, b))
+    names = {name for _, name in seen_a & seen_b}
+    return [*(name for name in _LABELS if name in names), *sorted(name for name in names if name.startswith(AFTER))]
+
+
+def _by_seed(a: Side, b: Side, measure: str) -> list[tuple[list[float], list[float]]]:
+    """Return a value of A and B for each seed, in groups of seeds that did the same tests.
+
+    Runs with the same seed have the same faults, so they are not independent: their geometric mean counts once.
+    """
+    groups: dict[tuple[str, ...], tuple[list[float], list[float]]] = {}
+    for number, side in enumerate((a, b)):
+        seeds: dict[int, list[ComparedRun]] = {}
+        for run in side.runs:
+            if measure in run.measures:
+                seeds.setdefault(run.seed, []).append(run)
+        for runs in seeds.values():
+            tests = tuple(sorted({run.test for run in runs}))
+            value = geometric_mean([run.measures[measure] for run in runs])
+            groups.setdefault(tests, ([], []))[number].append(value)
+    return [values for values in groups.values() if all(values)]
+
+
+def _difference(measure: str, groups: Sequence[tuple[list[float], list[float]]], error: float) -> Difference:
+    change = measure_change(groups, error)
+    state = TOO_FEW
+    if change.low is not None and change.high is not None:
+        rose, fell = change.low > 1, change.high < 1
+        state = SAME if not rose and not fell else WORSE if rose != (measure == THROUGHPUT) else BETTER
+    return Difference(measure, *medians(groups), change, state)
+
+
+def _seeds_with(anomaly: str, side: Side) -> tuple[int, int]:
+    """Return the number of seeds that led to an anomaly, and that of all seeds."""
+    return len({run.seed for run in side.runs if anomaly in run.anomalies}), len({run.seed for run in side.runs})
+
+
+def _known(*sides: Sequence[ComparedRun]) -> list[KnownCount]:
+    counts = [Counter(name for run in runs for name in run.known) for runs in sides]
+    return [KnownCount(name, *(count[name] for count in counts)) for name in sorted(set().union(*counts))]
+
+
+def _anomaly(name: str, a: tuple[int, int], b: tuple[int, int], error: float) -> AnomalyCount:
+    """Rate side B as worse, better or the same for an anomaly, at the significance level ``error``.
+
+    ``a`` and ``b`` are (seeds with the anomaly, all seeds). If A never had it, one seed of B is enough.
+    """
+    is_worse = not a[0] or is_more_frequent(*a, *b, error)
+    state = WORSE if is_worse else BETTER if is_more_frequent(*b, *a, error) else SAME
+    return AnomalyCount(name, a[0], b[0], state)
+
+
+def _undecided(b: Side, differences: Sequence[Difference], needed: int) -> list[str]:
+    reasons: list[str] = []
+    if unknown := [run for run in b.runs if run.verdict == "unknown"]:
+        reasons.append(f"{count(len(unknown), 'run')} of B ended without a verdict.")
+    ended = {run.test for run in b.runs if run.verdict != "failed"}
+    if missing := sorted({run.test for run in b.runs} - ended):
+        reasons.append(f"No run of B has ended for this test: {missing[0]}.")
+    if all(each.state == TOO_FEW for each in differences):
+        reasons.append(f"There are too few seeds to measure a change: use at least {needed} for each release.")
+    return reasons

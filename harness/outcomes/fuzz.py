@@ -1,0 +1,293 @@
+"""What ``quorumquake fuzz`` has found, as in ``fuzz.json``, and its verdict."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
+from quorumquake.checkers.shipped.programs import resembled_crash
+from quorumquake.checkers.store.lost_locks import LOST_LOCK
+from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding, crash_signature, quoted_line
+from quorumquake.harness.core.known import KnownAnomaly, Recognition
+from quorumquake.harness.core.steps import SUBSCRIBE, Trace
+from quorumquake.harness.core.text import count
+from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
+from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.harness.outcomes.listed import ListedFinding
+
+MOST_UNSTABLE: Final = 0.05  # of the programs in lockstep
+_OF_LIBRARY: Final = {"fail": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN, "ignore": ExitCode.VALID}
+
+
+class FuzzFinding(msgspec.Struct):
+    """A shrunk program that breaks a rule.
+
+    Attributes:
+        shown: how many of the ``repeated`` runs broke the rule again. There are none if the search had to stop.
+        found_s: when the search first met the failure, in seconds since its start.
+        partly_shrunk: whether shrinking ran out of time. Then the signature may have needless kinds, and says so.
+        programs: how many failures of the search belong to the finding.
+        anomaly: the name of the rule; ``wrong-retry`` if the call that broke the rule had lost an answer.
+        signature: that call, the anomaly, and the kinds of all steps. Entries of ``--known`` match this text.
+        known: the bug report by which ``--known`` accepts the finding.
+        exit_code: the exit code that the finding causes.
+        recognised: the bug of docs/findings.md that the finding matches or resembles.
+    """
+
+    trace: Trace
+    violation: Violation
+    shown: int
+    repeated: int
+    found_s: float = 0.0
+    partly_shrunk: bool = False
+    programs: int = 1
+    anomaly: str = ""
+    signature: str = ""
+    folder: str = ""
+    known: str = ""
+    exit_code: int = ExitCode.ANOMALY
+    recognised: Recognition | None = None
+
+    def __post_init__(self) -> None:
+        steps = self.violation.steps
+        if not set(steps) <= {number for number, _, _ in self.trace.rows()}:
+            raise ValueError("a finding names a step that its program lacks")
+        call = self.trace.rows()[steps[0] - 1][1].call if steps else "program"
+        self.anomaly = self.violation.anomaly_in(self.trace)
+        blamed = "client-go" if self.violation.by_library else "TiKV"
+        if self.anomaly == STUCK and not self.trace.program.requests:
+            blamed = "TiKV or client-go"
+        elif self.violation.about == OTHER_BUILD:
+            blamed = "TiKV of --against"
+        if self.partly_shrunk:
+            blamed += ", partly shrunk"
+        kinds = " ".join(sorted(self.trace.program.kinds)) if self.repeated else "not shrunk"
+        self.signature = f"{self.anomaly} in {call} by {blamed} [{kinds}]"
+        if self.anomaly == CHANGE:  # it shows in many kinds of programs, and one entry of ``--known`` must accept all
+            self.signature = f"{CHANGE} in {self.violation.about}"
+
+    @property
+    def frequency(self) -> str:
+        """A phrase that says in how many repetitions and programs the finding showed."""
+        programs = f"in {count(self.programs, 'program')}"
+        return (
+            f"again in {self.shown} of {count(self.repeated, 'repetition')}; {programs}" if self.repeated else programs
+        )
+
+    @property
+    def is_shrunk(self) -> bool:
+        """Whether shrinking is done. A continued search keeps such a finding, and examines the others again."""
+        return self.repeated > 0 or self.anomaly == CRASH
+
+    @property
+    def match(self) -> str:
+        """The id of the known bug that the trace proves; empty if there is none."""
+        return self.listed_as().match
+
+    def listed_as(self, cluster_options: Sequence[str] = ()) -> Finding:
+        """Return the ``Finding`` that all campaigns share. There a crash has the signature of its panic."""
+        explanation = self.violation.explanation
+        signature = crash_signature(explanation) if self.anomaly == CRASH else self.signature
+        program = f"{Path(self.folder).name}/program.json"
+        options = tuple(cluster_options)
+        return Finding(self.anomaly, signature, explanation, program, options, self.recognised, self.is_only_reported)
+
+    @property
+    def is_only_reported(self) -> bool:
+        """Whether the finding is a broken rule or a change that neither counts for the verdict nor is accepted."""
+        return self.anomaly in (LOST_LOCK, CHANGE) and not self.exit_code and not self.known
+
+
+class FuzzResult(msgspec.Struct):
+    """The result of the command, as in ``fuzz.json``.
+
+    Attributes:
+        cluster_options: the options that choose the same cluster again.
+        versions: the versions of the stores.
+        left_out: the kinds of steps that no program had, each with the reason.
+        drawn: how many programs the search has run, apart from those for shrinking.
+        judged: how many of these programs had a successful closing read.
+        median_s: the median duration of the programs that changed no region or leader.
+        steps: how many steps of each kind succeeded.
+        errors: why programs did not run to their end, and how often.
+        crashes: a sentence for each server that crashed. A crash ends the search.
+        failure: any other reason why the search ended early.
+        added_settings: this and the next two fields say how the servers' settings differ from the user's files.
+        client: the version of client-go.
+        servers: the commits, the machine and the settings, for a bug report.
+        accepted_crashes: those of ``crashes`` that have no program, and that ``--known`` accepts.
+        faults: the number of verified faults of each kind of ``--nemesis``.
+        subscriptions: how many steps subscribed to the change feed. ``steps`` counts those that followed to the end.
+        of_requests: whether the programs are made of single requests. ``requests`` counts those to one build.
+        against: the other build, as the user named it. ``against_versions`` has what its stores report.
+        changes: ``fail`` if a change between the builds causes exit code 1.
+        unstable: how many programs were dropped, because a build answered them differently when they ran again.
+        diverged: how many programs were compared only in part, because a difference led to different requests.
+    """
+
+    cluster: str
+    seed: int
+    folder: str
+    client_anomalies: str
+    cluster_options: list[str]
+    headline: str = ""
+    exit_code: int = ExitCode.UNKNOWN
+    findings: list[FuzzFinding] = []
+    known: list[AcceptedAnomaly] = []
+    versions: list[str] = []
+    left_out: dict[str, str] = {}
+    drawn: int = 0
+    judged: int = 0
+    median_s: float = 0.0
+    took_s: float = 0.0
+    steps: dict[str, int] = {}
+    errors: dict[str, int] = {}
+    crashes: list[str] = []
+    failure: str = ""
+    interrupted: bool = False
+    warnings: list[str] = []
+    added_settings: list[str] = []
+    overridden_settings: list[str] = []
+    overridden_pd_settings: list[str] = []
+    client: str = ""
+    servers: dict[str, Any] = {}
+    accepted_crashes: list[str] = []
+    broken_rules: str = "report"
+    faults: dict[str, int] = {}
+    subscriptions: int = 0
+    of_requests: bool = False
+    requests: int = 0
+    against: str = ""
+    against_versions: list[str] = []
+    changes: str = "report"
+    unstable: int = 0
+    diverged: int = 0
+
+    def __post_init__(self) -> None:
+        if self.client_anomalies not in _OF_LIBRARY:
+            raise ValueError("client_anomalies has an unknown value")
+        for code in (self.exit_code, *(each.exit_code for each in self.findings)):
+            ExitCode(code)  # it raises a ValueError for any other number
+
+    def locate(self, folder: Path) -> None:
+        """Set the paths of the result and of its findings, because the folder may have moved to ``folder``."""
+        self.folder = str(folder)
+        for number, finding in enumerate(self.findings, start=1):
+            name = Path(finding.folder).name
+            finding.folder = str(folder / (name if re.fullmatch(r"finding-\d+", name) else f"finding-{number}"))
+
+    def add_faults(self, verified: Mapping[str, int]) -> None:
+        """Add these numbers of verified faults, by kind, to ``faults``."""
+        for kind, times in verified.items():
+            self.faults[kind] = self.faults.get(kind, 0) + times
+
+    def repeat_command(self, finding: FuzzFinding) -> str:
+        """Return the command that repeats a finding."""
+        return shlex.join(["quorumquake", "fuzz", str(Path(finding.folder) / "program.json"), *self.cluster_options])
+
+    def loose_crashes(self) -> list[str]:
+        """Return one of ``crashes`` for each different panic that no program explains."""
+        explained = {each.listed_as().signature for each in self.findings if each.anomaly == CRASH}
+        loose = {crash_signature(each): each for each in reversed(self.crashes)}
+        return [each for each in self.crashes if each in loose.values() and crash_signature(each) not in explained]
+
+    def listed(self) -> list[ListedFinding]:
+        """Return each finding once, also the crashes without a program."""
+        found = [
+            ListedFinding(
+                each.listed_as(self.cluster_options),
+                ExitCode(each.exit_code),
+                f"in {count(each.programs, 'program')}",
+                self.repeat_command(each),
+                each.folder,
+                is_accepted=bool(each.known),
+            )
+            for each in self.findings
+        ]
+        for crash in self.loose_crashes():
+            is_accepted = crash in self.accepted_crashes
+            code = ExitCode.VALID if is_accepted else ExitCode.ANOMALY
+            finding = Finding(CRASH, crash_signature(crash), crash, recognised=resembled_crash(crash, self.versions))
+            found.append(ListedFinding(finding, code, "no program", "", self.folder, is_accepted))
+        return found
+
+    def _accept(self, entries: Sequence[KnownAnomaly], *, only_new: bool) -> None:
+        """Mark the accepted findings and crashes, and fill ``known``. An entry for a run's panic also counts here."""
+        for entry in entries:
+            described = [
+                each
+                for each in self.findings
+                if entry.describes(each.anomaly, each.signature)
+                or (each.anomaly == CRASH and entry.describes(CRASH, as_in_a_run(each.violation.explanation)))
+            ]
+            crashes = [each for each in self.loose_crashes() if entry.describes(CRASH, as_in_a_run(each))]
+            examples = [
+                Anomaly(entry.anomaly, [], text) for text in (*(each.signature for each in described), *crashes)
+            ]
+            self.known.append(AcceptedAnomaly.of(entry, len(examples), [] if entry.expired else examples))
+            if not entry.expired:
+                self.accepted_crashes += crashes
+                for each in described:
+                    each.known = entry.label
+        for each in self.findings:
+            if only_new and each.recognised and each.match and not each.known:
+                self.known.append(
+                    AcceptedAnomaly.of_shipped(each.recognised, 1, [Anomaly(each.anomaly, [], each.signature)])
+                )
+                each.known = self.known[-1].label
+        self.warnings += filter(None, (entry.warning() for entry in entries_of([self.known])))
+
+    def conclude(
+        self,
+        entries: Sequence[KnownAnomaly],
+        *,
+        client_ended: bool,
+        only_new: bool = False,
+        is_continued_after_crash: bool = False,
+    ) -> None:
+        """Apply ``--known``, ``--only-new`` and ``--client-anomalies``, and set ``exit_code`` and ``headline``.
+
+        ``client_ended`` says that the client crashed, so the result cannot be valid.
+        """
+        self._accept(entries, only_new=only_new)
+        for each in self.findings:
+            code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
+            is_reported = {LOST_LOCK: self.broken_rules, CHANGE: self.changes}.get(each.anomaly, "fail") != "fail"
+            each.exit_code = ExitCode.VALID if each.known or is_reported else code
+        new = [each for each in self.findings if not each.known]
+        anomalies = sum(each.exit_code == ExitCode.ANOMALY and each.anomaly != CHANGE for each in new)
+        changes = count(changed, "change") if (changed := sum(each.anomaly == CHANGE for each in new)) else ""
+        has_new_crash = any(each.finding.name == CRASH and not each.is_accepted for each in self.listed())
+        is_cut_short = self.crashes and not is_continued_after_crash
+        ends = (  # the worst first
+            (has_new_crash, ExitCode.ANOMALY, "Anomaly found: a server crashed"),
+            (anomalies, ExitCode.ANOMALY, f"Anomaly found: {count(anomalies, 'program')} broke a promise"),
+            (changes and self.changes == "fail", ExitCode.ANOMALY, f"Changed: {changes} since {self.against}"),
+            (self.failure, ExitCode.ENVIRONMENT, f"Failed: {self.failure}"),
+            (self.interrupted, ExitCode.INTERRUPTED, "Interrupted"),
+            (is_cut_short, ExitCode.UNKNOWN, "Unknown: a known crash ended the search; avoid it with --without"),
+            (client_ended, ExitCode.UNKNOWN, "Unknown: client-go crashed; see client.log"),
+            (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
+            (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),
+            (self.unstable > MOST_UNSTABLE * self.drawn, ExitCode.UNKNOWN, "Unknown: too many programs were unstable"),
+            (not self.steps, ExitCode.UNKNOWN, "Unknown: no step succeeded"),
+            (2 * self.steps.get(SUBSCRIBE, 0) < self.subscriptions, ExitCode.UNKNOWN, "Unknown: the feed stood still"),
+            (self.faults and not any(self.faults.values()), ExitCode.UNKNOWN, "Unknown: no fault was verified"),
+            (changes, ExitCode.VALID, f"Valid, with {changes} since {self.against}"),
+            (any(each.is_only_reported for each in new), ExitCode.VALID, "Valid, but TiKV broke a rule"),
+            (True, ExitCode.VALID, "Valid: no anomaly found" + (" but the accepted ones" if self.findings else "")),
+        )
+        self.exit_code, self.headline = next((int(code), words) for holds, code, words in ends if holds)
+
+
+def as_in_a_run(crash: str) -> str:
+    """Return a sentence of ``fuzz`` on a crash in the words of a run, so that one entry of ``--known`` fits both."""
+    return "(exit code 1): " + quoted_line(crash).replace(" [location=", " [backtrace=] [location=")

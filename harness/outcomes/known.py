@@ -1,0 +1,76 @@
+"""How often the anomalies of a campaign matched each accepted bug."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+import msgspec
+
+from quorumquake.harness.core.known import KnownAnomaly, Recognition
+from quorumquake.harness.core.text import count, listed, printable, upper_first
+from quorumquake.harness.core.verdict import AcceptedAnomaly
+
+LONGEST_EXAMPLE: Final = 600  # characters of an explanation
+
+
+class KnownEntry(msgspec.Struct):
+    """An entry of ``--known`` or a shipped finding, with its numbers of runs and anomalies, and the first explanation.
+
+    A shipped finding also has ``shipped``, with the versions on which we saw it.
+    """
+
+    entry: KnownAnomaly
+    runs: int = 0
+    anomalies: int = 0
+    example: str = ""
+    shipped: Recognition | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def name(self) -> str:
+        """The bug report and the anomaly: ``tikv#12345 (server-crash)``."""
+        return f"{printable(self.entry.label, 100)} ({printable(self.entry.anomaly, 60)})"
+
+    @property
+    def covers(self) -> bool:
+        """Whether a run would fail without the entry."""
+        return self.runs > 0 and not self.entry.expired
+
+    def words(self, runs: int) -> str:
+        """Say how many anomalies matched the entry, in how many of ``runs`` runs, and until when it is accepted."""
+        found = count(self.anomalies, "anomaly", "anomalies") + (f" in {self.runs} of {runs} runs" if runs > 1 else "")
+        if self.entry.until:
+            return f"{found}, accepted until {self.entry.until}"
+        link = "" if self.entry.link == self.entry.label else f" ({self.entry.link})"
+        seen = self.shipped.whereabouts if self.shipped else ""
+        if self.shipped and self.shipped.fixed_in:
+            seen += f"; it is fixed in {listed(self.shipped.fixed_in)}"
+        return printable(f'{found}, accepted by --only-new as "{self.entry.text}"{link}{seen}', LONGEST_EXAMPLE)
+
+    def warning(self) -> str:
+        """Say which entry needs attention, and why; empty if it does not."""
+        return f"{self.name} {problem}" if (problem := self.problem()) else ""
+
+    def problem(self) -> str:
+        """Say why the entry needs attention; empty if it does not."""
+        if self.entry.expired:
+            end = "so these anomalies fail the run again" if self.runs else "and there was no such anomaly"
+            return f"was accepted until {self.entry.until}, {end}"
+        if not self.runs:
+            return "is accepted, but there was no such anomaly: remove the entry if the bug is fixed"
+        return ""
+
+
+def entries_of(runs: Iterable[Sequence[AcceptedAnomaly]]) -> list[KnownEntry]:
+    """Add up the matches of each ``--known`` entry over several runs, and keep the first example of each."""
+    merged: dict[tuple[str, str, str, str], KnownEntry] = {}
+    for run in runs:
+        for each in run:
+            entry = merged.setdefault((each.anomaly, each.text, each.link, each.until), KnownEntry(each))
+            entry.runs += each.count > 0
+            entry.anomalies += each.count
+            if each.anomalies and not entry.example:
+                text = each.anomalies[0].explanation.removeprefix(f"{each.anomaly}: ")
+                entry.example = printable(upper_first(text), LONGEST_EXAMPLE)
+                entry.shipped = msgspec.UNSET if each.until else each.anomalies[0].recognition
+    return list(merged.values())

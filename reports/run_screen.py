@@ -1,0 +1,204 @@
+"""The first screen of a run: its verdict, what qualifies that, and what the run has tested."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import shlex
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.checkers.client_library import CLIENT_CHECKERS
+from quorumquake.checkers.incidents.gist import after_gist
+from quorumquake.checkers.run.coverage import Coverage
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.text import count, duration, length
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.kept_data import read_kept_data
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.reports.advice import advice_on
+from quorumquake.reports.blame import origin_words
+from quorumquake.reports.epoch_words import EPOCHS
+from quorumquake.reports.fault_wording import in_force_words
+from quorumquake.reports.findings import add_known_notices
+from quorumquake.reports.first_screen import COLUMNS, FirstScreen, fault_totals, fit, some_of
+from quorumquake.reports.leading import leading
+from quorumquake.reports.model_table import boundary
+from quorumquake.reports.reach import event_count, unseen_words
+from quorumquake.reports.rules import rule_heading, rule_totals
+from quorumquake.reports.run_facts import tested_build
+from quorumquake.reports.run_warnings import warnings_of
+from quorumquake.reports.statistics import Overview
+from quorumquake.reports.story.model import Story
+from quorumquake.reports.story.summary import beside_story, leads, story_entries
+from quorumquake.reports.upgrade import anomaly_words, steps_in, upgrade_lines
+from quorumquake.reports.wording import (
+    assumption_words,
+    coincidence_words,
+    headline,
+    incident_words,
+    leading_anomaly,
+    note_of,
+    served_words,
+)
+
+_WARNING_LINES: Final = {"warning": 4, "server": 2}
+_BESIDE_PANIC: Final = re.compile(r'^.*?\[FATAL\] (?:\[[\w.]+:\d+\] )?|\[context="[^"]*"\] ')
+
+
+def run_screen(
+    results: Results,
+    seen: Overview,
+    folder: RunFolder,
+    *,
+    replay_options: Sequence[str] = (),
+    story: Story | None = None,
+    untested: Sequence[str] = (),
+    is_report_stale: bool = False,
+) -> str:
+    """Return the outcome of a run in short.
+
+    ``untested`` has up to two phrases on what its plan has left out. If the report is missing, or may show another
+    verdict (``is_report_stale``), the screen has the command that writes it instead of its path.
+    """
+    results = beside_story(results, story)
+    title = headline(results)
+    assumed = results.assumptions() if len(fit(title, COLUMNS, 3)) > 2 else []  # the exit code may need the third line
+    if assumed:
+        title = f"{title.removesuffix(assumption_words(results))}; with {count(len(assumed), 'assumption')}"
+    screen = FirstScreen(title, ExitCode(results.exit_code))
+    for phrase in assumed:
+        screen.notice("assumed", phrase)
+    if results.anomalies() and results.valid is not True:
+        _add_incident(screen, results, story)
+    if results.valid == "unknown":
+        _add_reasons(screen, results)
+    _add_findings(screen, results)
+    _add_warnings(screen, results)
+    _add_tested(screen, results, seen, folder)
+    if results.valid is True:
+        _add_untested(screen, results, untested)
+    has_report = folder.report.exists() and not is_report_stale
+    command = shlex.join(["quorumquake", "report", str(folder.path)])
+    screen.verbatim("report", str(folder.report) if has_report else command)
+    if results.valid is not True:
+        _add_commands(screen, folder, replay_options)
+    return screen.text()
+
+
+def _add_incident(screen: FirstScreen, results: Results, story: Story | None) -> None:
+    """Add what the headline does not say of the leading incident: by the story if there is one."""
+    incident, anomaly = leading(results).incident, leading_anomaly(results)
+    if story and leads(story, results):
+        entries = {name: text for name, text in story_entries(story) if name}
+        if story.crash:  # the headline has the story's sentence
+            screen.incident("message", _BESIDE_PANIC.sub("", story.crash.panic), 4)
+            del entries["finding"]
+        for name, text in entries.items():
+            is_list = name in ("observed", "our faults")
+            screen.incident(name, text, 2 if is_list else 3, may_grow=is_list)
+    elif incident and incident_words(results):
+        screen.incident("incident", " ".join(incident.details), 5)
+        screen.incident("context", coincidence_words(incident))
+    else:
+        screen.incident("incident", after_gist(anomaly), 6)
+        screen.incident("context", in_force_words(anomaly))
+    screen.notice("upgrade", anomaly_words(anomaly, results))
+
+
+def _add_reasons(screen: FirstScreen, results: Results) -> None:
+    """Add why the verdict is unknown, and what to do."""
+    reasons = [
+        reason
+        for verdict in results.verdicts
+        if verdict.valid == "unknown"
+        for reason in _reasons_of(verdict.checker, note_of(verdict))
+    ]
+    for reason in reasons or ["no checker reached a verdict"]:
+        screen.notice("why", reason)
+    blames_client = any(each.checker in CLIENT_CHECKERS and each.counts for each in results.verdicts)
+    for advice in advice_on(reasons, blames_client=blames_client, is_interrupted=results.interrupted):
+        screen.incident("next", advice, 2)
+
+
+def _reasons_of(checker: str, note: str) -> list[str]:
+    if checker == Coverage.name and note:
+        return note.split("; ")
+    return [f"{checker}: {note}" if note else f"the checker {checker} reached no verdict"]
+
+
+def _add_findings(screen: FirstScreen, results: Results) -> None:
+    """Add each kind of anomaly, each broken rule that fails nothing, and each accepted bug."""
+    anomalies = results.anomalies()
+    label = "tolerated" if results.valid is True else "found"  # by the promised model, or by --client-anomalies
+    totals = results.counts()
+    recognised = Counter((each.name, each.recognised) for each in anomalies if each.recognised)
+    matched = Counter[str]()
+    for (name, match), number in recognised.items():
+        screen.notice(label, f"{number:,} {name}; this {match.brief}", 2)
+        matched[name] += number
+    others = [f"{total - matched[name]:,} {name}" for name, total in totals.items() if total > matched[name]]
+    screen.notice(label, some_of(others, "also " if recognised else ""))
+    reported = {each.rule for each in results.only_reported()}
+    for broken in results.broken_rules():
+        if broken.label in reported:
+            screen.notice("rule", f"{rule_heading(broken)}; {_status(broken.recognised)}", 2)
+    add_known_notices(screen, entries_of([results.known]))
+
+
+def _status(recognised: Recognition | None) -> str:
+    if recognised and recognised.relation == "matches":
+        return "a known bug, only reported"
+    return "new, and only reported"
+
+
+def _add_warnings(screen: FirstScreen, results: Results) -> None:
+    """Add everything else that qualifies the verdict."""
+    screen.notice("error", results.failure, 4)
+    screen.notice("origin", origin_words(results).strip())
+    if results.interrupted:
+        screen.notice("warning", "The run was interrupted; the verdict covers what it recorded.")
+    for warning in warnings_of(results):
+        screen.notice(warning.name, warning.text, _WARNING_LINES.get(warning.name, 3))
+
+
+def _add_tested(screen: FirstScreen, results: Results, seen: Overview, folder: RunFolder) -> None:
+    """Add what the run has tested, and how hard."""
+    epochs = results.details_of(EPOCHS).get("epochs")
+    subject = [results.workload, tested_build(folder), count(epochs, "epoch") if epochs else ""]
+    screen.fact("tested", ", ".join(filter(None, subject)), 1)
+    share = f" ({seen.info_share:.0%})" if seen.much_info else ""
+    outcomes = f"{seen.ok:,} ok, {seen.fail:,} fail, {seen.info:,} info{share}"
+    screen.fact("operations", f"{seen.operations:,} in {length(seen.duration_ns)}: {outcomes}")
+    verified = Counter(fault.kind for fault in seen.faults if fault.verified)
+    screen.fact("faults", fault_totals(verified, len(seen.faults) - verified.total()) if seen.faults else "none")
+    screen.optional("upgrade", upgrade_lines(results)[0] if steps_in(results) else "")
+    if seen.served_share is not None:
+        outage = seen.longest_outage if seen.outages else None
+        longest = f"; the longest outage took {duration(outage.length)}" if outage else ""
+        screen.optional("served", served_words(seen.served_share) + longest)
+    if results.reach:
+        events = [event_count(row, times) for row, times in results.reach.counts.items() if times]
+        screen.optional("reached", some_of(events))
+    screen.optional("rules", rule_totals(results.rules) if results.rules else "")
+    if results.valid is True:
+        screen.fact("holds", some_of(boundary(results.models).get("holds", [])))
+
+
+def _add_untested(screen: FirstScreen, results: Results, untested: Sequence[str]) -> None:
+    """Add what a valid verdict says nothing about."""
+    screen.fact("not tested", some_of(results.left_out or (), after=", for lack of time; raise --time-limit"))
+    for phrase in untested[:2]:
+        screen.fact("not tested", phrase)
+    screen.fact("not seen", unseen_words(results.reach) if results.reach else "")
+
+
+def _add_commands(screen: FirstScreen, folder: RunFolder, replay_options: Sequence[str]) -> None:
+    run = str(folder.path)
+    screen.verbatim("replay", shlex.join(["quorumquake", "replay", run, *replay_options]))
+    with contextlib.suppress(UsageError):  # the report says that the index of the data is damaged
+        if (kept := read_kept_data(folder)) and not kept.why_not:
+            screen.verbatim("kept data", kept.restore_command(run))

@@ -1,0 +1,244 @@
+"""The command ``fuzz --requests``: what it refuses, and how it goes on after a crash or a hang."""
+
+import asyncio
+import json
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from quorumquake.cluster.request_model.store import ModelStore
+from quorumquake.cluster.tikv.clients.client_go.sender import Abandoned
+from quorumquake.harness.campaigns.fuzz import command, crashes, request_session, watched
+from quorumquake.harness.campaigns.fuzz.requests import ahead, lanes
+from quorumquake.harness.cli import guarded, invoke
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.requests import UNANSWERED
+from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.outcomes.lockstep import merge_searches
+from tests.support.request_programs import drawn, program_of
+
+BEGIN = {"who": 1, "call": "begin"}
+PANIC = ServerExit(1, "kv1", 1, "crash", ["[FATAL] no heartbeats"])
+PUT = "1 begin; 1 write a; 1 prewrite; 1 commit"
+HANGING = f"{PUT}; 2 begin; 2 get b; 2 batch-get ab; 2 scan ab"
+FATAL = "1 begin; 1 write ab long; 1 prewrite; 1 heartbeat; 1 commit"
+
+
+class Cluster:
+    """A cluster whose store crashes at a heartbeat. One that ``hangs`` answers nothing from a batch get on."""
+
+    run = staticmethod(asyncio.run)
+    is_up = has_crashed = has_hung = False
+
+    def __init__(self, number, version):
+        self.pd_addresses, self.number, self.version = (str(number),), number, version
+
+    def hangs(self):
+        return True
+
+    async def start(self, *_):
+        self.is_up = True
+
+    async def stop(self):
+        self.is_up = False
+
+    async def find_exits(self, _origin_ns):
+        return [PANIC] * self.has_crashed
+
+    async def save_logs(self, _folder):
+        pass
+
+    def describe(self):
+        return {}
+
+
+class Sender:
+    def __init__(self, cluster):
+        self.cluster, self.stores = cluster, {}
+
+    async def ask(self, lane, ask):
+        await asyncio.sleep(0)  # lets the other lanes go on
+        self.cluster.has_crashed |= ask.call == "KvTxnHeartBeat"
+        if self.cluster.has_crashed:
+            raise Abandoned("the store is away")
+        self.cluster.has_hung |= ask.call == "KvBatchGet" and self.cluster.hangs()
+        if self.cluster.has_hung:
+            raise Abandoned(UNANSWERED)
+        if ask.call == "begin":
+            self.stores[lane] = ModelStore()
+        return {"base_ms": 0} if ask.call in ("set", "begin", "resume") else self.stores[lane].answer(ask)
+
+    def abort(self):
+        pass
+
+    async def close(self):
+        pass
+
+
+@pytest.fixture
+def clusters(tmp_path, monkeypatch):
+    made = []
+
+    def make(spec):
+        made.append(Cluster(len(made), spec.docker.version))
+        return made[-1]
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(request_session, "make_cluster", make)
+    monkeypatch.setattr(request_session, "build_program", lambda _: tmp_path / "client")
+    monkeypatch.setattr(request_session._StillCluster, "start", watched.WatchedCluster.start)
+    monkeypatch.setattr(request_session.RequestSession, "_choose_steps", lambda *_: asyncio.sleep(0))
+    monkeypatch.setattr(lanes, "Sender", lambda words, *_: Sender(made[int(words[-1])]))
+    monkeypatch.setattr(command, "announce_notes", lambda _: None)
+    monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.lanes.go_environment", lambda _: None)
+    monkeypatch.setattr(crashes, "_EXIT_S", 0)
+    return made
+
+
+@pytest.mark.long
+def test_the_search_goes_on_after_a_crash_and_seeks_its_program_only_once(clusters, monkeypatch):
+    crashed_at = []  # the number of clusters when each fatal batch was drawn
+
+    def draw(*_, **__):
+        crashed_at.append(len(clusters))
+        return [program_of(PUT), program_of(PUT), program_of(FATAL)]
+
+    monkeypatch.setattr(ahead.DrawsAhead, "draw", draw)
+    monkeypatch.setattr(request_session.RequestSession, "_left_s", lambda _: 600 if len(crashed_at) < 3 else 0)
+    result = command.run_fuzz(None, {"requests": True, "concurrency": 1})
+    (finding,) = result.findings
+    assert (finding.anomaly, len(finding.trace.program.steps)) == ("server-crash", 4)
+    sent = [each for outcome in finding.trace.outcomes for each in outcome.sent]
+    assert sent[-1].answer == {"error": "no answer"}
+    assert f'"{sent[-1].call}"' in (Path(finding.folder) / "main.go").read_text().partition("Show(steps")[0]
+    assert (result.exit_code, result.judged, len(result.crashes), result.failure) == (ExitCode.ANOMALY, 6, 1, "")
+    assert crashed_at == [1, len(clusters) - 1, len(clusters)]
+    assert not any(each.is_up for each in clusters)
+
+
+@pytest.mark.long
+def test_a_program_file_runs_on_both_builds(clusters, tmp_path):
+    (tmp_path / "program.json").write_text(json.dumps({"steps": [BEGIN], "requests": True}))
+    result = command.run_fuzz(tmp_path / "program.json", {"against": "v8.5.4", "concurrency": 1})
+    assert (result.exit_code, result.against, len(clusters)) == (ExitCode.VALID, "v8.5.4", 2)
+    assert not any(each.is_up for each in clusters)
+
+
+def search(monkeypatch, text, batches, **options):
+    """Search with batches that end with this program."""
+    begun = []
+
+    def draw(*_):
+        begun.append(text)
+        return [program_of(PUT), program_of(text)]
+
+    monkeypatch.setattr(ahead.DrawsAhead, "draw", draw)
+    monkeypatch.setattr(request_session.RequestSession, "_left_s", lambda _: 600 * (len(begun) < batches))
+    return command.run_fuzz(None, {"requests": True, "concurrency": 1, **options})
+
+
+@pytest.mark.long
+def test_a_hang_is_shrunk_once_on_new_clusters_and_repeats_from_its_file(clusters, monkeypatch):
+    result = search(monkeypatch, HANGING, batches=3)
+    (finding,) = result.findings
+    assert (finding.signature, finding.programs) == ("stuck-call in batch-get by TiKV [batch-get begin]", 1)
+    assert (result.exit_code, result.judged, result.failure) == (ExitCode.ANOMALY, 3, "")
+    again = command.run_fuzz(Path(finding.folder, "program.json"), {})  # the hang aborts nine other repetitions
+    assert [each.signature for each in again.findings] == [finding.signature]
+    assert not any(each.is_up for each in clusters)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("slow_clusters", [1, 2, 3])
+def test_a_hang_that_does_not_always_repeat_is_neither_an_anomaly_nor_valid(clusters, monkeypatch, slow_clusters):
+    monkeypatch.setattr(Cluster, "hangs", lambda self: self.number < slow_clusters)
+    Path("program.json").write_bytes(msgspec.json.encode(program_of(HANGING)))
+    result = command.run_fuzz(Path("program.json"), {"concurrency": 1})
+    assert (result.findings, result.exit_code) == ([], ExitCode.ENVIRONMENT)
+
+
+@pytest.mark.long
+def test_the_search_goes_on_after_one_hang_without_a_program_but_not_after_two(clusters, monkeypatch):
+    monkeypatch.setattr(Cluster, "hangs", lambda self: self.number % 2 == 0)  # every other cluster is for the trials
+    result = search(monkeypatch, HANGING, batches=9)
+    assert (result.findings, result.judged, result.exit_code) == ([], 2, ExitCode.ENVIRONMENT)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("hanging", "blamed"), [(["old"], "A"), (["new"], "B"), (["old", "new"], "A and B")])
+def test_a_hang_in_lockstep_blames_the_builds_that_hang(clusters, monkeypatch, hanging, blamed):
+    monkeypatch.setattr(Cluster, "hangs", lambda self: self.version in hanging)
+    result = search(monkeypatch, HANGING, batches=1, version="new", against="old")
+    assert [(each.broken_by, each.is_worse) for each in merge_searches([result]).findings] == [(blamed, blamed == "B")]
+
+
+@pytest.mark.long
+def test_a_crash_of_both_builds_does_not_make_the_tested_one_worse(clusters, monkeypatch):
+    (finding,) = merge_searches([search(monkeypatch, FATAL, batches=1, against="old")]).findings
+    assert (finding.broken_by, finding.is_worse) == ("A and B", False)
+
+
+@pytest.mark.long
+def test_the_model_saves_most_clusters_for_the_crash_of_a_drawn_program(clusters, monkeypatch):
+    program = next(each for each in map(drawn, range(1, 999, 3)) if "heartbeat" in each.kinds and each.steps[60:])
+    text = ";".join(f"{step.txn} {step.call} {step.keys} {step.mode} {step.of}" for step in program.steps)
+    (finding,) = search(monkeypatch, text, batches=1).findings
+    with_model = len(clusters)
+    monkeypatch.setattr(crashes, "shortcuts", lambda _: ())
+    search(monkeypatch, text, batches=1)
+    assert len(finding.trace.program.steps) <= 4
+    assert 2 * with_model <= len(clusters) - with_model
+
+
+def refusal(capsys, *words):
+    assert guarded(lambda: invoke(["fuzz", *words])) == ExitCode.USAGE
+    return " ".join(capsys.readouterr().err.split())
+
+
+@pytest.mark.parametrize(
+    ("words", "hint"),
+    [
+        ("--changes fail", "--against"),
+        ("--requests --changes fail", "--against"),
+        ("--requests --cluster pd://127.0.0.1:1", "--cluster docker"),
+        ("--against v8.5.4 --cluster docker:kept", "--cluster docker"),
+        ("--requests --nemesis kill", "--nemesis"),
+        ("--requests --extremes", "--extremes"),
+        ("--requests --without prewrite", "prewrite"),
+        ("--requests --without flashbak", "flashback"),
+        ("--requests --with scan", "scan"),
+        ("--against v8.5.4 --subnet 10.9.9.0/29", "too small"),
+    ],
+)
+def test_options_that_do_not_fit_are_refused_before_a_cluster_starts(clusters, capsys, words, hint):
+    assert hint in refusal(capsys, *words.split())
+    assert not any(each.is_up for each in clusters)
+
+
+@pytest.mark.parametrize(
+    ("fields", "hint"),
+    [
+        ({"steps": [BEGIN | {"call": "begun"}]}, "did you mean 'begin'"),
+        ({"steps": [BEGIN | {"how": "async pesimistic"}]}, "did you mean 'pessimistic'"),
+        ({"steps": [BEGIN, {"who": 1, "call": "wake", "how": "lost"}]}, "step 2: wake takes no `how`"),
+        ({"steps": [BEGIN | {"keys": "q"}]}, "'q'"),
+        ({"steps": [BEGIN | {"keys": "ba"}]}, "`keys`"),
+        ({"steps": [BEGIN | {"who": 0}]}, "`who`"),
+        ({"steps": [BEGIN | {"call": "tick"}]}, "`who`"),
+        ({"steps": [BEGIN | {"of": 301}]}, "`of`"),
+        ({"steps": [BEGIN] * 401}, "401 steps"),
+        ({"steps": [BEGIN], "pessimistic": [1]}, "`how`"),
+    ],
+)
+def test_a_mistake_in_a_program_is_named(clusters, tmp_path, capsys, fields, hint):
+    (tmp_path / "program.json").write_text(json.dumps(fields | {"requests": True}))
+    assert hint in refusal(capsys, "program.json")
+
+
+@pytest.mark.parametrize(
+    ("fields", "words", "hint"), [({}, ["--requests"], "client-go"), ({"of": 1}, [], "`requests`")]
+)
+def test_a_program_of_client_go_has_no_single_requests(tmp_path, capsys, fields, words, hint):
+    (tmp_path / "program.json").write_text(json.dumps({"steps": [{"who": 1, "call": "put", "keys": "a"} | fields]}))
+    assert hint in refusal(capsys, str(tmp_path / "program.json"), *words)

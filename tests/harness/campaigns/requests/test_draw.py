@@ -1,0 +1,55 @@
+"""What the generator of single requests draws."""
+
+import pytest
+
+from quorumquake.harness.campaigns.fuzz.requests.draw import draw_batch, draw_program
+from quorumquake.harness.campaigns.fuzz.requests.play import settings_of
+from quorumquake.harness.core.request_steps import BASIC, EVENTS, KINDS, NEVER_DRAWN, SETTINGS
+from quorumquake.harness.core.rng import Streams
+from tests.support.request_programs import drawn, sent_by
+
+
+def test_a_seed_draws_the_same_programs():
+    first, again, other = (draw_batch(Streams(seed), 3, (), (), with_events=2) for seed in (1, 1, 2))
+    assert first == again != other
+
+
+def test_the_programs_of_a_batch_share_their_settings_and_only_some_have_events():
+    for seed in range(3):
+        programs = draw_batch(Streams(seed), 3, (), (), with_events=2)
+        assert len({settings_of(each) for each in programs}) == 1
+        assert all(each.kinds & EVENTS.keys() <= {"wait"} for each in programs[2:])
+
+
+@pytest.mark.long
+def test_every_kind_is_drawn():
+    missing = set(KINDS - NEVER_DRAWN)
+    for seed in range(3000):
+        assert drawn(seed).kinds.isdisjoint(NEVER_DRAWN)
+        missing -= drawn(seed).kinds
+        if not missing:
+            break
+    assert missing == set()
+
+
+@pytest.mark.long
+def test_a_kind_that_is_left_out_is_never_drawn():
+    """Each program lacks a third of the kinds, so each kind is tried many times."""
+    optional = sorted(KINDS - BASIC)  # a reader needs one call
+    for seed in range(200):
+        stream = Streams(seed)("program")
+        left_out = stream.sample(optional, len(optional) // 3)
+        assert draw_program(stream, left_out, has_events=True).kinds.isdisjoint(left_out)
+
+
+def test_a_batch_has_no_setting_that_is_left_out():
+    assert not any(settings_of(draw_batch(Streams(seed), 1, SETTINGS, (), with_events=1)[0]) for seed in range(10))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [1, 2])
+def test_in_one_batch_readers_overtake_commits_and_prewrites(seed):
+    sent = [each for program in draw_batch(Streams(seed), 120, (), (), with_events=0) for each in sent_by(program)]
+    assert any("commit_ts_expired" in each.answer.get("error", ()) for each in sent)
+    fallen_back = [each.request for each in sent if each.request.get("try_one_pc") and not each.answer]
+    assert any(request.get("context", {}).get("is_retry_request") for request in fallen_back)

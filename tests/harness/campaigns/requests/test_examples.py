@@ -1,0 +1,78 @@
+"""The programs on the pages of our findings, and the ways in which the clients otherwise avoid these bugs."""
+
+from pathlib import Path
+
+import pytest
+
+from quorumquake.checkers.requests.judge import broken_promise
+from quorumquake.cluster.request_model.store import ModelStore
+from quorumquake.harness.campaigns.fuzz.program_file import read_program
+from quorumquake.harness.campaigns.fuzz.requests.calls import lacking_fields, left_out
+from quorumquake.harness.campaigns.fuzz.requests.play import answered_by, play
+from quorumquake.harness.core.steps import Program, Step
+
+EXAMPLES = Path(__file__).resolve().parents[4] / "examples"
+
+
+def outcomes_of(name, tmp_path=None, without=""):
+    file = EXAMPLES / f"{name}.json"
+    if without:
+        (tmp_path / file.name).write_text(file.read_text().replace(without, ""))
+        file = tmp_path / file.name
+    return answered_by(ModelStore().answer, play(read_program(file)))
+
+
+@pytest.mark.parametrize(
+    "name", ["overdue-index", "reverse-scan-check", "shared-lock-panic", "stuck-flashback", "stuck-resolved-ts"]
+)
+def test_the_clients_take_each_step_of_a_finding(name):
+    assert {each.status for each in outcomes_of(name)} == {"ok"}
+
+
+def test_an_index_is_prewritten_after_its_rollback_only_on_request(tmp_path):
+    assert broken_promise(outcomes_of("overdue-index")).rule == "torn-commit"
+    assert broken_promise(outcomes_of("overdue-index", tmp_path, without="overdue")) is None
+
+
+@pytest.mark.parametrize(("without", "meets_lock"), [("", True), ("memory-locks", True), ("unforgiving", False)])
+def test_only_an_unforgiving_flashback_meets_a_lock_in_memory(tmp_path, without, meets_lock):
+    *_, scan, _prepare, _finish = outcomes_of("stuck-flashback", tmp_path, without)[-2].sent
+    assert (scan.call, "locks" in scan.answer) == ("KvScanLock", meets_lock)
+
+
+@pytest.mark.parametrize("call", ["collect", "flashback"])
+@pytest.mark.parametrize(("flag", "most"), [("", 1), ("unforgiving", 2)])
+def test_only_an_unforgiving_request_ends_two_holders_of_a_shared_lock(call, flag, most):
+    store, ended = ModelStore(), []
+
+    def answer(ask):
+        before = store.row("c").locks
+        answered = store.answer(ask)
+        ended.append(sum(each not in store.row("c").locks for each in before))
+        return answered
+
+    *holders, _ = read_program(EXAMPLES / "shared-lock-panic.json").steps
+    answered_by(answer, play(Program((*holders, Step(0, call, "", f"at-start {flag}", 2)), requests=True)))
+    assert max(ended) == most
+
+
+def test_only_an_unforgiving_wait_wants_the_feed_beyond_a_rollback_without_a_record(tmp_path):
+    def wanted(outcomes):
+        return next(sent.request["resolved"] for each in outcomes for sent in each.sent if "resolved" in sent.request)
+
+    start = 3  # of the transaction that is rolled back
+    assert wanted(outcomes_of("stuck-resolved-ts", tmp_path, without="unforgiving")) < start
+    assert wanted(outcomes_of("stuck-resolved-ts")) > start
+
+
+@pytest.mark.parametrize(
+    ("versions", "is_ignored"),
+    [(["9.0.0-beta.2", "8.5.4"], True), (["9.0.0-beta.2", "9.0.0-beta.2"], False), (["9.1.0", "9.0.0"], False)],
+)
+def test_a_field_is_ignored_only_if_one_build_may_lack_it(versions, is_ignored):
+    assert ("gc_fence" in lacking_fields(versions)) == is_ignored
+
+
+@pytest.mark.parametrize(("other", "has_feed"), [("8.5.3", False), ("8.1.2", True)])
+def test_no_build_gets_the_feed_if_one_has_a_known_panic_there(other, has_feed):
+    assert ("subscribe" not in left_out(["8.5.4", other], (), replicas=1, has_ttl=False)) == has_feed

@@ -1,0 +1,231 @@
+"""The search for programs of single requests on the model of a store, alone and in lockstep with another one."""
+
+import copy
+import itertools
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from quorumquake.checkers.requests.judge import violations_in
+from quorumquake.cluster.request_model.store import ModelStore
+from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
+from quorumquake.harness.campaigns.fuzz.program_file import read_program
+from quorumquake.harness.campaigns.fuzz.request_search import RequestSearch
+from quorumquake.harness.campaigns.fuzz.requests import ahead
+from quorumquake.harness.campaigns.fuzz.search import REPETITIONS
+from quorumquake.harness.campaigns.fuzz.shrink import shrink
+from quorumquake.harness.campaigns.fuzz.tally import FuzzTally, write_finding
+from quorumquake.harness.campaigns.tally import read_tally, write_tally
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from tests.support.request_bugs import ReadPassesLocks, RetryForgetsFallback, RollbackHidesValue, ScanIgnoresLimit
+from tests.support.request_programs import program_of, trace_on
+
+PLAIN = "1 begin; 1 write a; 1 prewrite; 1 commit"
+HEARTBEAT = "1 begin; 1 write ab; 1 prewrite; 1 heartbeat; 1 commit; 2 begin; 2 get a"
+ONE_PHASE = "1 begin one-phase; 1 write a; 1 prewrite; 1 commit"
+
+
+class LongerHeartbeat(ModelStore):
+    """A harmless change that no client reacts to."""
+
+    def heart_beat(self, request):
+        return {"lock_ttl": super().heart_beat(request)["lock_ttl"] + 1}
+
+
+class NoOnePhase(ModelStore):
+    """A harmless change after which the clients send other requests."""
+
+    def prewrite(self, request):
+        return super().prewrite(request | {"try_one_pc": False, "use_async_commit": False})
+
+
+class BothChanges(LongerHeartbeat, NoOnePhase):
+    pass
+
+
+class Searcher:
+    """Drives a search whose programs run on models."""
+
+    def __init__(self, store, against=None, tally=None, known=()):
+        self.store, self.against, self.known = store, against, known
+        result = FuzzResult("docker", 1, "", "unknown", [], of_requests=True, against="v1" if against else "")
+        self.tally = tally or FuzzTally(1, None, {}, result=result)
+        self.said = []
+        self.is_over = lambda: False
+        self.search = RequestSearch(self.run, lambda: self.is_over(), self.said.append, lambda _: None, self.tally)  # noqa: PLW0108
+        self.search.policy = ShrinkPolicy(known)
+
+    def run(self, programs):
+        return [trace_on(self.store, each, self.against) for each in programs]
+
+    def explore(self, batches=1, until=lambda: False):
+        self.said.clear()
+        self.is_over = lambda: sum(" s: " in line for line in self.said) >= batches or until()
+        self.search.explore(3600)
+        return self.result()
+
+    def repeat(self, program):
+        self.search.repeat(program)
+        return self.result()
+
+    def result(self, changes="report"):
+        result = copy.deepcopy(self.tally.result)
+        result.changes = changes
+        result.conclude(self.known, client_ended=False)
+        return result
+
+
+@pytest.fixture
+def draw(monkeypatch):
+    """Replace the generator by these programs."""
+    return lambda *texts: monkeypatch.setattr(ahead, "draw_batch", lambda *_: list(map(program_of, texts)))
+
+
+def changes_in(result):
+    return sorted(each.violation.about.split(":")[0] for each in result.findings)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("store", [RetryForgetsFallback, RollbackHidesValue])
+def test_a_bug_of_tikv_shrinks_to_twelve_requests_and_repeats_from_its_file(tmp_path, store):
+    searcher = Searcher(store)
+
+    def of_the_bug():
+        findings = searcher.tally.result.findings
+        return [each for each in findings if not violations_in(trace_on(ModelStore, each.trace.program))]
+
+    searcher.explore(batches=75, until=of_the_bug)
+    finding = of_the_bug()[0]
+    sent = [each for outcome in finding.trace.outcomes[:-1] for each in outcome.sent]
+    assert sum(not each.call.islower() for each in sent) <= 12
+
+    finding.folder = str(tmp_path)
+    write_finding(finding, own_cluster=True)
+    program = read_program(Path(finding.folder, "program.json"))
+    again = Searcher(store).repeat(program)
+    assert [(each.signature, each.shown) for each in again.findings] == [(finding.signature, REPETITIONS)]
+    assert again.exit_code == ExitCode.ANOMALY
+
+
+@pytest.mark.long
+def test_a_build_has_no_difference_from_itself():
+    result = Searcher(ModelStore, ModelStore).explore()
+    assert (result.findings, result.unstable, result.diverged, result.exit_code) == ([], 0, 0, ExitCode.VALID)
+    assert result.requests > 10 * result.judged > 0
+
+
+def test_a_harmless_change_is_listed_once_and_fails_only_on_request(draw):
+    draw(PLAIN, HEARTBEAT, f"0 tick; {HEARTBEAT}")
+    searcher = Searcher(LongerHeartbeat, ModelStore)
+    (finding,) = searcher.explore().findings
+    assert (finding.anomaly, finding.programs, len(finding.trace.program.steps)) == ("change", 2, 4)
+    assert "KvTxnHeartBeat lock_ttl: higher" in finding.signature
+    assert [searcher.result(changes).exit_code for changes in ("report", "fail")] == [ExitCode.VALID, ExitCode.ANOMALY]
+
+    searcher.known = [KnownAnomaly("change", finding.signature, "https://example.com/1", "2999-01-01")]
+    assert searcher.result("fail").exit_code == ExitCode.VALID
+
+
+@pytest.mark.long
+def test_a_frequent_change_hides_no_other_one_and_ends_few_later_programs(monkeypatch):
+    monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.requests.draw._CANDIDATES", 2)  # saves time
+
+    class RareAndFrequent(LongerHeartbeat):
+        def prewrite(self, request):
+            return super().prewrite(request | {"try_one_pc": False})
+
+    searcher = Searcher(RareAndFrequent, ModelStore)
+    searcher.tally.result.left_out = dict.fromkeys(("versions", "subscribe", "records", "flashback"), "to save time")
+    first = searcher.explore()
+    later = searcher.explore(batches=2)
+    assert {"KvPrewrite one_pc_commit_ts", "KvTxnHeartBeat lock_ttl"} <= {*changes_in(later)}
+    later_share = (later.diverged - first.diverged) / (later.drawn - first.drawn)
+    assert later_share < 2 / 3 * first.diverged / first.drawn
+
+
+def test_a_change_behind_another_one_in_the_same_program_is_listed(draw):
+    draw("1 begin; 1 write b; 1 prewrite; 1 heartbeat; 2 begin one-phase; 2 write a; 2 prewrite")
+    result = Searcher(BothChanges, ModelStore).explore()
+    assert changes_in(result) == ["KvPrewrite one_pc_commit_ts", "KvTxnHeartBeat lock_ttl"]
+
+
+def test_a_consequence_of_a_change_is_not_listed_apart(draw):
+    class LaterCommit(ModelStore):
+        def lowest_commit_ts(self, batch, lock):
+            return super().lowest_commit_ts(batch, lock) + 1
+
+    draw(*["1 begin async causal; 1 write a; 0 tick; 1 prewrite; 2 begin; 2 scan-lock a"] * 2)
+    assert changes_in(Searcher(LaterCommit, ModelStore).explore()) == ["KvPrewrite min_commit_ts"]
+
+
+def test_the_wording_of_an_error_is_no_change(draw):
+    class OtherWords(ModelStore):
+        def answer(self, ask):
+            text = msgspec.json.encode(super().answer(ask))
+            return msgspec.json.decode(text.replace(b'"retryable":"', b'"retryable":"Sorry: '))
+
+    conflict = f"2 begin; {PLAIN}; 2 write a; 2 prewrite"
+    trace = trace_on(OtherWords, program_of(conflict), ModelStore)
+    assert trace.outcomes != trace.against
+    draw(conflict)
+    assert Searcher(OtherWords, ModelStore).explore().findings == []
+
+
+def test_an_answer_about_the_key_of_another_program_is_a_change_although_it_varies(draw):
+    numbers = itertools.count(1)
+
+    class Straying(ModelStore):
+        def mvcc_by_start_ts(self, _request):
+            return {"key": "?7171", "info": {"writes": [{"short_value": str(next(numbers))}]}}
+
+    draw(f"{PLAIN}; 0 records by-start 1")
+    result = Searcher(Straying, ModelStore).explore()
+    assert (len(result.findings), result.unstable) == (1, 0)
+
+
+@pytest.mark.parametrize("is_tested", [True, False])
+@pytest.mark.parametrize(("stable", "code"), [(19, ExitCode.VALID), (18, ExitCode.UNKNOWN)])
+def test_a_build_that_disagrees_with_itself_makes_programs_unstable(draw, is_tested, stable, code):
+    extra_ms = itertools.count(1)
+
+    class Erratic(ModelStore):
+        def heart_beat(self, request):
+            return {"lock_ttl": super().heart_beat(request)["lock_ttl"] + next(extra_ms)}
+
+    draw(HEARTBEAT, *[PLAIN] * stable)
+    result = Searcher(*((Erratic, ModelStore) if is_tested else (ModelStore, Erratic))).explore()
+    assert (result.findings, result.unstable, result.exit_code) == ([], 1, code)
+
+
+@pytest.mark.parametrize("is_tested", [True, False])
+def test_a_broken_promise_names_its_build(draw, is_tested):
+    draw("1 begin; 1 write ab; 1 prewrite; 1 commit; 2 begin; 2 scan ab 1")
+    result = Searcher(*((ScanIgnoresLimit, ModelStore) if is_tested else (ModelStore, ScanIgnoresLimit))).explore()
+    (finding,) = result.findings
+    assert (finding.anomaly, result.exit_code) == ("wrong-snapshot", ExitCode.ANOMALY)
+    assert ("--against" in finding.signature) == ("--against" in finding.violation.explanation) != is_tested
+
+
+def test_a_continued_search_counts_for_the_findings_in_its_tally(draw, tmp_path):
+    class Tested(BothChanges, ReadPassesLocks):
+        pass
+
+    draw(HEARTBEAT, ONE_PHASE, "1 begin; 1 write ab; 1 prewrite; 1 commit a; 2 begin; 2 get b")
+    searcher = Searcher(Tested, ModelStore)
+    before = searcher.explore().findings
+    write_tally(tmp_path, searcher.tally)
+    continued = Searcher(Tested, ModelStore, read_tally(tmp_path, FuzzTally))
+    after = continued.explore().findings
+    assert sorted(each.anomaly for each in before) == ["change", "change", "wrong-snapshot"]
+    assert [(each.trace, each.programs) for each in after] == [(each.trace, 2) for each in before]
+    assert not any("shrinking" in line for line in continued.said)
+
+
+def test_shrinking_tries_no_program_that_waits_in_vain():
+    tried = []
+    program = program_of(f"0 versions a 1; {HEARTBEAT}; 0 wait; 0 compact")
+    assert shrink(program, lambda each: tried.append(each) or "versions" in each.kinds)[-1].kinds == {"versions"}
+    assert not any(each.kinds & {"wait", "compact"} for each in tried)

@@ -1,0 +1,115 @@
+"""What counts as a difference between two releases, on numbers that are made up."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.outcomes.change import seeds_needed
+from quorumquake.harness.outcomes.comparison import ERROR, SEEDS, ComparedRun, Side, compare_sides
+from quorumquake.reports.comparison_page import comparison_text, difference_cells
+
+
+def side(random, seeds, slower=1.0, tests=("bank", "append", "set")):
+    """Runs whose latencies depend on their seed, which decides the faults, more than on anything else."""
+    runs = []
+    for seed in range(seeds):
+        faults = random.lognormal(sigma=1)
+        for number, test in enumerate(tests):
+            latency = (number + 1) * faults * random.lognormal(sigma=0.1) * slower
+            measures = {"p50": latency, "p99": latency * 2, "throughput": 1 / latency}
+            runs.append(ComparedRun("", test, seed, "valid", [], measures, ""))
+    return Side("", {}, runs)
+
+
+UNITS = {"\N{MICRO SIGN}s": 1e-6, "ms": 1e-3, "s": 1.0}
+TIMES = st.lists(st.tuples(st.sampled_from(["bank", "set"]), st.floats(1e-5, 5e3)), min_size=1, max_size=24)
+
+
+def seconds(text):
+    number, unit = text.split()
+    return float(number) * UNITS[unit]
+
+
+def change_in_percent(text):
+    """Read ``+107 %`` or ``15 x``; return the number, and how far it may be off."""
+    number, unit = text.split()
+    value = float(number.replace(",", ""))
+    return (value, 0.5) if unit == "%" else (value * 100 - 100, 50)
+
+
+@given(TIMES, TIMES)
+def test_a_reader_can_compute_the_change_from_the_values_in_its_row(times_a, times_b):
+    a, b = (
+        Side("", {}, [ComparedRun("", test, seed, "valid", [], {"p50": took}, "") for seed, (test, took) in runs])
+        for runs in (enumerate(times_a), enumerate(times_b))
+    )
+    for difference in compare_sides(a, b).differences:
+        _, before, after, change, interval, state = difference_cells(difference)
+        if interval == "too few seeds":
+            assert (change, state) == ("", "")
+            continue
+        expected = (seconds(after) / seconds(before) - 1) * 100
+        shown, error = change_in_percent(change)
+        assert abs(shown - expected) <= error + 1e-6
+        low, high = map(change_in_percent, interval.split(" to "))
+        assert low[0] - low[1] - 1 <= shown <= high[0] + high[1] + 1
+        assert {"worse": shown >= 0, "better": shown <= 0, "": True}[state]
+
+
+def test_the_comparison_and_its_guide_name_the_same_number_of_seeds():
+    random = np.random.default_rng(1)
+    few = compare_sides(side(random, 3), side(random, 3))
+    assert few.code == ExitCode.UNKNOWN
+    assert f"use at least {SEEDS} for each release" in " ".join(comparison_text(few).split())
+    guide = Path(__file__).parents[3] / "docs/how-to/releases.md"
+    assert f"Use at least {SEEDS} seeds for each release" in " ".join(guide.read_text().split())
+    assert seeds_needed(ERROR / 64) == SEEDS
+
+
+def states(comparison):
+    return {each.measure: each.state for each in comparison.differences}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seeds", [7, 12])
+def test_runs_with_the_same_seed_count_once(seeds):
+    """They have the same faults. Counted on their own, they would show differences where there are none."""
+    random = np.random.default_rng(1)
+    found = [set(states(compare_sides(side(random, seeds), side(random, seeds))).values()) for _ in range(300)]
+    assert sum(each != {"no difference"} for each in found) <= 8  # 3 are expected
+
+
+def test_a_large_difference_is_found_in_both_directions():
+    random = np.random.default_rng(1)
+    normal, slow = side(random, 9), side(random, 9, slower=50)
+    worse, better = compare_sides(normal, slow), compare_sides(slow, normal)
+    assert (worse.code, set(states(worse).values())) == (ExitCode.ANOMALY, {"worse"})
+    assert (better.code, set(states(better).values())) == (ExitCode.VALID, {"better"})
+
+
+@pytest.mark.parametrize(("before", "after", "state"), [(0, 1, "worse"), (1, 2, "no difference"), (1, 12, "worse")])
+def test_an_anomaly_that_a_has_too_must_become_more_frequent(before, after, state):
+    random = np.random.default_rng(1)
+    sides = [side(random, 12, tests=("bank",)) for _ in range(2)]
+    for each, broken in zip(sides, (before, after), strict=True):
+        for run in each.runs[:broken]:
+            run.verdict, run.anomalies = "anomaly", ["lost-update"]
+    comparison = compare_sides(*sides)
+    assert [(each.a, each.b, each.state) for each in comparison.anomalies] == [(before, after, state)]
+    assert comparison.code == (ExitCode.ANOMALY if state == "worse" else ExitCode.VALID)
+    assert bool(comparison.notes) == bool(before)
+
+
+@pytest.mark.parametrize(("verdict", "test"), [("unknown", "bank"), ("failed", "set")])
+def test_a_test_without_a_verdict_leaves_the_comparison_undecided(verdict, test):
+    """One unknown run is enough. Failed runs are left out, unless a test has no others."""
+    random = np.random.default_rng(1)
+    old, new = side(random, 9), side(random, 9)
+    for run in new.runs if verdict == "failed" else new.runs[:1]:
+        run.verdict = verdict if run.test == test else run.verdict
+    assert compare_sides(old, new).code == ExitCode.UNKNOWN
+    assert compare_sides(new, old).code == ExitCode.VALID

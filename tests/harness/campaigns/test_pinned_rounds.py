@@ -1,0 +1,185 @@
+"""A seed of ``explore --cluster docker`` keeps its rounds, and these keep their runs, so that users can repeat it."""
+
+import hashlib
+import random
+from collections import deque
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
+from quorumquake.harness.campaigns.rounds.corpus import Corpus
+from quorumquake.harness.campaigns.rounds.left_out import leave_out_triggers
+from quorumquake.harness.campaigns.rounds.one_round import RoundResult, run_round
+from quorumquake.harness.campaigns.rounds.source import Rounds
+from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
+from quorumquake.harness.campaigns.tally import read_tally
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.rules import BROKEN_RULE
+from quorumquake.harness.run.clusters import settings_of, without_engine
+from quorumquake.harness.run.servers import with_topology_read
+from tests.support.released_rounds import NEMESES, OUTAGES, only_released_sorts, released_fields
+from tests.support.scripted_worker import Scripted
+
+MACHINE = Scripted(None)
+RULES = ("one-vote", "one-lock", "read-index", "safe-ts")
+STARVED = Finding("unknown", "coverage", "coverage: 99 successful operations in the main phase, at least 180 required")
+TOPOLOGY = """
+pd_servers: [{host: 10.0.1.1}, {host: 10.0.1.2}, {host: 10.0.1.3}]
+tikv_servers:
+  - {host: 10.0.2.1, config: {server.labels: {zone: a}}}
+  - {host: 10.0.2.2, config: {server.labels: {zone: b}}}
+  - {host: 10.0.2.3, config: {server.labels: {zone: c}}}
+  - {host: 10.0.2.4, config: {server.labels: {zone: c}}}
+server_configs: {pd: {replication.location-labels: [zone]}}
+"""
+
+
+class Search(msgspec.Struct):
+    workload: str | None = None
+    given: dict = {}
+    nemeses: tuple = (*NEMESES, "outage")
+    outages: tuple = OUTAGES
+    version: str = ""
+    machines: int = 1
+    has_corpus: bool = False
+
+
+SEARCHES = {
+    "plain": Search(),
+    "three machines": Search(machines=3),
+    "a corpus": Search(has_corpus=True),
+    "only new": Search(given={"only-new": True}),
+    "a workload": Search("register"),
+    "raw": Search("raw"),
+    "a fixed mode": Search(given={"commit": "async", "broken-rules": "fail", "record-messages": True}),
+    "only outages": Search(given={"nemesis": ("outage",)}, nemeses=("outage",)),
+    "outages and kills": Search(given={"nemesis": ("kill", "outage")}, nemeses=("kill", "outage")),
+    "no outages": Search(given={"nemesis": ("kill", "raft")}, nemeses=("kill", "raft"), outages=()),
+    "a topology": Search(given={"topology": "topology.yaml"}, nemeses=(*NEMESES, "zone-loss", "outage")),
+    "an old release": Search(given={"version": "mine", "only-new": True}, version="7.5.1"),
+}
+
+
+def made_up_result(order, luck):
+    """Rounds differ in length and states. Some starve, some fail, and some of those that record break a rule."""
+    recipe = order.recipe
+    ended = Round(order.number, recipe, ExitCode.VALID, [], order.length_s * (0.5 + luck()), 20 + 40 * luck())
+    ended.states = [f"{name} {int(9 * luck())}" for name in (recipe.workload, "log", *recipe.nemeses)]
+    ended.has_failpoints = order.number == 20
+    if "raft" in recipe.nemeses and luck() < 0.25:
+        rule = RULES[int(len(RULES) * luck())]
+        ended.findings = [Finding(BROKEN_RULE, rule, rule, only_reported=True)]
+    if luck() < 0.05:
+        ended.code, ended.findings = ExitCode.UNKNOWN, [STARVED, *ended.findings]
+    elif luck() < 0.1:
+        ended.code, ended.findings = ExitCode.ANOMALY, [Finding("stale-read", "", "old"), *ended.findings]
+    return RoundResult(ended)
+
+
+def orders_of(search, seed, folder, corpus=None):
+    """Return the orders of 36 rounds. After 18, the search loses its running rounds and continues from its file."""
+    folder.mkdir()
+    (folder / "topology.yaml").write_text(TOPOLOGY)
+    if search.has_corpus and not corpus:
+        orders_of(search, seed + 100, folder / "earlier", Corpus(folder / "corpus"))
+        corpus = Corpus(folder / "corpus")
+    given = search.given
+    if "topology" in given:
+        given = with_topology_read({"topology": str(folder / "topology.yaml"), "version": "v8.5.4"})
+    tally = RoundsTally(seed, search.workload, given, nemeses=search.nemeses, outages=search.outages)
+    leave_out_triggers(tally, search.version)
+    luck = random.Random(seed).random
+    orders = []
+    for _ in range(2):
+        source = Rounds(folder, tally, None, (), corpus, version=search.version)
+        running = deque()
+        for place in range(18):
+            orders.append(source.draw(MACHINE).args[0])
+            running.append((place, made_up_result(orders[-1], luck)))
+            if len(running) == search.machines:
+                source.record(*running.popleft(), MACHINE)
+        source.save()
+        tally = replace(read_tally(folder, RoundsTally), given=given)
+    return orders
+
+
+def digest(value):
+    return hashlib.sha256(msgspec.json.encode(value, order="sorted")).hexdigest()[:12]
+
+
+def drawn_digest(name, seeds, folder):
+    orders = [each for seed in seeds for each in orders_of(SEARCHES[name], seed, folder / str(seed))]
+    return digest([(each.number, each.length_s, released_fields(each.recipe)) for each in orders])
+
+
+@pytest.fixture(autouse=True)
+def _released_sorts_without_engine(monkeypatch):
+    only_released_sorts(monkeypatch)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    with without_engine(lambda _: None):
+        yield
+
+
+def test_a_seed_draws_the_same_rounds(tmp_path):
+    assert drawn_digest("plain", [0], tmp_path) == "cfbae65deec0"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    {
+        "plain": "83205e9a4184",
+        "three machines": "76c51c9f2e02",
+        "a corpus": "3131f90a2404",
+        "only new": "5676d5529874",
+        "a workload": "408864b2e1c1",
+        "raw": "885adc518126",
+        "a fixed mode": "741a93f6948e",
+        "only outages": "c7772ffcd1d5",
+        "outages and kills": "18c5d5a337e7",
+        "no outages": "e1cb94eff106",
+        "a topology": "c4dc94052987",
+        "an old release": "3a77556f2228",
+    }.items(),
+)
+def test_many_seeds_draw_the_same_rounds(tmp_path, name, expected):
+    assert drawn_digest(name, range(1, 9), tmp_path) == expected
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    {
+        "plain": "b2f4d24d6628",
+        "only new": "7595bdd99c18",
+        "a workload": "186f49151fbc",
+        "raw": "7ca16122e8d5",
+        "a fixed mode": "97096d056a8a",
+        "only outages": "e828c59b9ee5",
+        "outages and kills": "a43bf0988e7f",
+        "a topology": "595190d5825c",
+        "an old release": "a3e3b282f5cd",
+    }.items(),
+)
+def test_the_rounds_have_the_same_runs_and_programs(tmp_path, monkeypatch, name, expected):
+    trials = []
+
+    def note_run(plan, *_):
+        spec = plan.spec
+        words = spec.command_line().replace(spec.out, "").replace(str(tmp_path), "")
+        trials.append((words, spec.named, settings_of(spec), plan.schedule.faults))
+        raise KeyboardInterrupt
+
+    def note_programs(trial):
+        trials.append({name: value for name, value in trial.options.items() if name not in ("out", "topology")})
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("quorumquake.harness.run.run.run_here", note_run)
+    monkeypatch.setattr(ProgramTrial, "carry_out", note_programs)
+    for order in orders_of(SEARCHES[name], 1, tmp_path / "search"):
+        with pytest.raises(KeyboardInterrupt):
+            run_round(replace(order, given={**order.given, "client": "client-go"}))
+    assert digest(trials) == expected

@@ -1,0 +1,70 @@
+"""Without a terminal, a wait prints at most one line in 30 s. The tests pass in their clock."""
+
+import io
+from itertools import pairwise
+
+import pytest
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.outcomes.simulated import SearchSummary
+from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.reports.live_runs import LiveRuns
+from quorumquake.reports.pace import paced_say
+from quorumquake.reports.progress import LiveLine
+from quorumquake.reports.search import LiveSearch
+
+VALID = RunOutcome(ExitCode.VALID, "", "", "")
+
+
+def start_of_a_cluster(now):
+    line = LiveLine(SECOND, now=now)
+    return lambda second: line.tick() if second % 7 else line.step(f"starting node {second}")
+
+
+def load(now):
+    line = LiveLine(200 * SECOND, now=now)
+    return lambda second: line.observe(Op(0, second * SECOND, 1, "invoke", "read"))
+
+
+def many_runs(now):
+    runs = LiveRuns(200, now=now)
+    return lambda second: runs.end(f"seed {second}", VALID)
+
+
+def search(now):
+    live = LiveSearch(SearchSummary("bank", 1, runs=1), now)
+    return lambda _: live.tick()
+
+
+def other_wait(now):
+    say = paced_say(now)
+    return lambda second: say(f"{second} programs")
+
+
+@pytest.mark.parametrize("begin", [start_of_a_cluster, load, many_runs, search, other_wait])
+def test_a_wait_prints_a_line_every_30_seconds(begin, capsys):
+    second = 0
+    go_on = begin(lambda: second)
+    printed_at = []
+    for second in range(200):
+        go_on(second)
+        printed_at += [second] * capsys.readouterr().err.count("\n")
+    assert len(printed_at) == 6
+    assert all(later - earlier >= 30 for earlier, later in pairwise([0, *printed_at]))
+
+
+def test_a_short_run_prints_no_progress():
+    stream = io.StringIO()
+    line = LiveLine(SECOND, stream, now=lambda: 0)
+    line.step("starting PD")
+    line.observe(Op(0, 0, 1, "invoke", "read"))
+    line.close()
+    assert stream.getvalue() == ""
+
+
+def test_a_warning_among_the_steps_is_never_dropped(capsys):
+    for step in (LiveLine(SECOND, now=lambda: 0).step, paced_say(lambda: 0)):
+        step("warning: kv1 gave up")
+        assert capsys.readouterr().err == "warning: kv1 gave up\n"

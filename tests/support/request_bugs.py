@@ -1,0 +1,220 @@
+"""Models of a store with one bug each. ``BUGS`` has the anomaly that the judge must report for each."""
+
+from msgspec.structs import replace
+
+from quorumquake.cluster.request_model.locks import Granted
+from quorumquake.cluster.request_model.records import PESSIMISTIC, ROLLBACK, Refused
+from quorumquake.cluster.request_model.store import ModelStore
+
+BUGS = {}
+
+
+def shows(anomaly):
+    def register(store):
+        BUGS[store] = anomaly
+        return store
+
+    return register
+
+
+@shows("wrong-outcome")
+class RetryForgetsFallback(ModelStore):
+    """Before TiKV's PR 9884, a repeated one-phase prewrite reported a commit although it had fallen back."""
+
+    def repeated(self, batch, own):
+        return own.min_commit_ts
+
+
+@shows("outdated-answer")
+class RollbackHidesValue(ModelStore):
+    """Before TiKV's PR 18307, a lock of several keys missed a value after its start, behind a rollback record."""
+
+    def lock_first(self, mutation, request, wanted):
+        granted = super().lock_first(mutation, request, wanted)
+        is_newer = granted.found and granted.found.commit_ts > request["start_version"]
+        is_hidden = is_newer and self.row(mutation["key"]).writes[0].kind == ROLLBACK
+        return Granted(None) if is_hidden and len(request["mutations"]) > 1 else granted
+
+
+@shows("wrong-record")
+class CommitTruncatesValue(ModelStore):
+    def put_write(self, key, write):
+        super().put_write(key, replace(write, value=write.value.removesuffix("+")))
+
+
+@shows("torn-commit")
+class ResolverRollsBackCommitted(ModelStore):
+    def resolve_lock(self, request):
+        return super().resolve_lock(request | {"commit_version": 0})
+
+
+@shows("wrong-outcome")
+class StatusForgetsCommit(ModelStore):
+    def status_without_lock(self, key, start_ts, request):
+        answer = super().status_without_lock(key, start_ts, request)
+        return {} if "commit_version" in answer else answer
+
+
+@shows("wrong-timestamp")
+class CommitIgnoresMinimum(ModelStore):
+    def lowest_commit_ts(self, batch, lock):
+        return super().lowest_commit_ts(batch, replace(lock, min_commit_ts=0))
+
+
+@shows("missed-conflict")
+class PrewriteIgnoresNewerCommit(ModelStore):
+    def check_conflicts(self, batch, mutation, action):
+        try:
+            super().check_conflicts(batch, mutation, action)
+        except Refused as refused:
+            is_optimistic = refused.error.get("conflict", {}).get("reason") == "Optimistic"
+            if not is_optimistic or self.row(mutation["key"]).outcome(batch.lock.start_ts) is not None:
+                raise
+
+
+@shows("missed-conflict")
+class LostLockIsAlwaysAmended(ModelStore):
+    def amend(self, batch, key):
+        if self.row(key).outcome(batch.lock.start_ts) is not None:
+            super().amend(batch, key)
+
+
+@shows("duplicate-insert")
+class InsertOverwrites(ModelStore):
+    def check_conflicts(self, batch, mutation, action):
+        super().check_conflicts(batch, {"key": mutation["key"]}, action)
+
+
+@shows("duplicate-insert")
+class LockIgnoresInsert(ModelStore):
+    def lock_key(self, mutation, request):
+        return super().lock_key(mutation | {"assertion": "None"}, request)
+
+
+@shows("missed-assertion")
+class AssertionsPass(ModelStore):
+    def assertion_failure(self, batch, mutation):
+        return None
+
+
+@shows("wrong-snapshot")
+class ReadPassesLocks(ModelStore):
+    def blocks(self, key, lock, ts):
+        return False
+
+
+@shows("wrong-snapshot")
+class ReadLeavesMaxTs(ModelStore):
+    def raise_max_ts(self, ts):
+        pass
+
+
+@shows("wrong-snapshot")
+class ScanIgnoresLimit(ModelStore):
+    def scan(self, request):
+        return super().scan(request | {"limit": 1024})
+
+
+@shows("wrong-snapshot")
+class CompactionDropsVisibleValue(ModelStore):
+    def surviving_writes(self, row):
+        return tuple(write for write in row.writes if write.commit_ts > self.safe_point)
+
+
+@shows("wrong-snapshot")
+class FlashbackSkipsLastKey(ModelStore):
+    def keys_to_restore(self, request):
+        return super().keys_to_restore(request)[:-1]
+
+
+@shows("uncommitted-read")
+class ReadTakesValueOfLock(ModelStore):
+    def read(self, key, request):
+        owners = [lock.start_ts for lock in self.row(key).locks]
+        return super().read(key, request | {"context": request.get("context", {}) | {"committed_locks": owners}})
+
+
+@shows("outdated-answer")
+class BufferLosesValues(ModelStore):
+    def buffer_batch_get(self, request):
+        return {"pairs": [{"key": pair["key"]} for pair in super().buffer_batch_get(request).get("pairs", ())]}
+
+
+@shows("wrong-error")
+class NewerLockStopsRead(ModelStore):
+    def blocks(self, key, lock, ts):
+        return True
+
+
+@shows("wrong-error")
+class DeletedKeyExists(ModelStore):
+    def check_conflicts(self, batch, mutation, action):
+        super().check_conflicts(batch, mutation, action)
+        if mutation.get("op") == "Insert" and self.row(mutation["key"]).writes:
+            raise Refused(already_exist={"key": mutation["key"]})
+
+
+@shows("lock-stays")
+class PessimisticLockStays(ModelStore):
+    def unlock(self, key, start_ts):
+        if self.row(key).lock_of(start_ts).kind != PESSIMISTIC or not self.row(key).shared:
+            super().unlock(key, start_ts)
+
+
+@shows("feed-stalled")
+class RollbackHoldsResolvedTs(ModelStore):
+    def resolved_ts(self, feed):
+        rollbacks = (write.start_ts for row in self.rows.values() for write in row.writes if write.kind == ROLLBACK)
+        return min([super().resolved_ts(feed), *rollbacks])
+
+
+@shows("feed-missing-write")
+class FeedSkipsOnePhase(ModelStore):
+    def live_events(self, key):
+        return (event for event in super().live_events(key) if event["type"] != "COMMITTED")
+
+
+@shows("feed-missing-write")
+class ResolvedTsPassesLocks(ModelStore):
+    def resolved_ts(self, feed):
+        return self.pd_ts
+
+
+@shows("feed-phantom-write")
+class FeedReportsLockRecords(ModelStore):
+    def scanned_events(self, key, checkpoint_ts):
+        yield from super().scanned_events(key, checkpoint_ts)
+        locks = (replace(write, kind="Put") for write in self.row(key).writes if write.kind == "Lock")
+        yield from (self.committed_event(key, write) for write in locks)
+
+
+@shows("feed-wrong-write")
+class FeedScanSkipsLocks(ModelStore):
+    def scanned_events(self, key, checkpoint_ts):
+        return (event for event in super().scanned_events(key, checkpoint_ts) if event["type"] != "PREWRITE")
+
+
+@shows("feed-wrong-write")
+class FeedLosesLongValue(ModelStore):
+    def prewrite_event(self, key, lock):
+        return super().prewrite_event(key, replace(lock, value="") if lock.value.endswith("+") else lock)
+
+
+@shows("feed-wrong-old-value")
+class OldValueIgnoresForUpdateTs(ModelStore):
+    def prewrite_event(self, key, lock):
+        return super().prewrite_event(key, replace(lock, for_update_ts=0))
+
+
+@shows("wrong-raw-answer")
+class RawRangeIncludesEnd(ModelStore):
+    def raw_keys(self, start, end):
+        return super().raw_keys(start, f"{end}~")
+
+
+@shows("outdated-answer")
+class ReverseScanSkipsCheck(ModelStore):
+    def scan(self, request):
+        context = request.get("context", {})
+        is_skipped = request.get("reverse") and context.get("isolation_level") == "RCCheckTS"
+        return super().scan(request | {"context": context | {"isolation_level": "SI"}} if is_skipped else request)

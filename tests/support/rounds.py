@@ -1,0 +1,52 @@
+"""Shortcuts for tests of the rounds of ``explore``."""
+
+from unittest import mock
+
+from msgspec.structs import replace
+
+from quorumquake.harness.campaigns.loop import Limits, carry_out
+from quorumquake.harness.campaigns.rounds import deep_run
+from quorumquake.harness.campaigns.rounds.catalogue import SORTS, sort_of
+from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
+from quorumquake.harness.campaigns.rounds.draw import turn_of
+from quorumquake.harness.campaigns.rounds.guide import Guide
+from quorumquake.harness.campaigns.rounds.one_round import RoundResult, run_round
+from quorumquake.harness.campaigns.rounds.source import Rounds
+from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
+from quorumquake.harness.core.errors import ExitCode
+from tests.support.scripted_worker import Scripted
+
+
+def plan_round(order, out):
+    """Plan the run of a round. A recipe that a test has written without a sort is a guided one."""
+    return sort_of(replace(order.recipe, sort=order.recipe.sort or "guided")).plan(order, out)
+
+
+def draw_in_turn(tally, number, nemeses):
+    """Draw the round that has this number among the guided rounds, the focused ones and those of programs."""
+    tally = replace(tally, nemeses=tuple(nemeses))
+    guide = Guide(tally.rounds)
+    for sort in SORTS:
+        turn = turn_of(sort, tally, number, guide)
+        if sort.shares_turns and sort.is_possible_with(tally.given) and sort.is_due(turn):
+            return replace(sort.draw(turn), sort=sort.name)
+    raise AssertionError("no sort is due")
+
+
+def search_in_memory(sort, folder, rounds, bug=None):
+    """Return the summary of a search without Docker.
+
+    The deep runs of this sort take 10 s on the simulated cluster, with the planted ``bug``. All other rounds are valid.
+    """
+
+    def answer(order):
+        if order.recipe.sort != sort:
+            return RoundResult(Round(order.number, order.recipe, ExitCode.VALID, testing_s=90))
+        simulated = {"cluster": "sim", "bug": bug} if bug else {"cluster": "sim"}
+        with mock.patch.object(deep_run, "_IN_EVERY_ROUND", simulated):
+            return run_round(order)
+
+    tally = RoundsTally(1, None, {}, nemeses=usual_nemeses())
+    carry_out(Rounds(folder, tally, 10, ()), [Scripted(answer)], Limits(rounds))
+    return summarise_search(folder, tally, code_of_search(tally))
