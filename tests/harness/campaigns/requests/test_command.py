@@ -181,12 +181,14 @@ def test_a_crash_of_both_builds_does_not_make_the_tested_one_worse(clusters, mon
 
 @pytest.mark.long
 def test_the_model_saves_most_clusters_for_the_crash_of_a_drawn_program(clusters, monkeypatch):
+    monkeypatch.setattr(Cluster, "hangs", lambda _: False)
     program = next(each for each in map(drawn, range(1, 999, 3)) if "heartbeat" in each.kinds and each.steps[60:])
     text = ";".join(f"{step.txn} {step.call} {step.keys} {step.mode} {step.of}" for step in program.steps)
     (finding,) = search(monkeypatch, text, batches=1).findings
     with_model = len(clusters)
     monkeypatch.setattr(crashes, "shortcuts", lambda _: ())
     search(monkeypatch, text, batches=1)
+    assert finding.anomaly == "server-crash"
     assert len(finding.trace.program.steps) <= 4
     assert 2 * with_model <= len(clusters) - with_model
 
