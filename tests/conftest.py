@@ -34,6 +34,8 @@ os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # in each process that a tes
 
 
 SERVERS = {"docker_engine", "standin_binaries", "fake_cluster", "shared_lab"}
+# Libraries leave a socket open if a server ends at the wrong moment. The last lines of pytest list that.
+LISTS_LEAKS = pytest.mark.filterwarnings("always::pytest.PytestUnraisableExceptionWarning")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -44,6 +46,7 @@ def pytest_collection_modifyitems(items):
             item.add_marker(pytest.mark.servers)
         if item.get_closest_marker("servers"):
             item.add_marker(pytest.mark.long)
+            item.add_marker(LISTS_LEAKS)
 
 
 def pytest_collection_finish():
@@ -57,6 +60,14 @@ def pytest_runtest_setup(item):
     """Draw figures only in the tests of reports and in marked ones, because they take a third of a short run."""
     draws = item.nodeid.startswith("tests/reports/") or item.get_closest_marker("figures")
     os.environ[NO_FIGURES] = "" if draws else "1"
+
+
+@pytest.fixture(autouse=True)
+def _own_garbage(request):
+    """Collect the garbage of a test with servers, so that no later test gets the blame for its open sockets."""
+    yield
+    if request.node.get_closest_marker("servers"):
+        gc.collect()
 
 
 @pytest.fixture(autouse=True)
