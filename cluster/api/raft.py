@@ -33,6 +33,7 @@ class RaftRule(msgspec.Struct, frozen=True):
         percent: the share of the matching messages that the rule takes.
         delay_ms: see ``action``.
         after: if given, the rule begins with the first message of this name, and applies only to that message's region.
+        family: if given instead of ``region``, the rule applies to these regions, and to all that split off them.
     """
 
     id: int
@@ -43,6 +44,7 @@ class RaftRule(msgspec.Struct, frozen=True):
     percent: int = 100
     delay_ms: int = 0
     after: str = ""
+    family: tuple[int, ...] = ()
 
 
 class RegionMembers(NamedTuple):
@@ -66,6 +68,10 @@ class RaftMessages(Protocol):
 
     async def raft_tally(self, rule: RaftRule) -> RaftTally:
         """Return what a rule in force has done so far."""
+        ...
+
+    async def suspend_raft_rule(self, rule: RaftRule) -> None:
+        """Let further messages pass a rule, which keeps those that it holds until its end."""
         ...
 
     async def remove_raft_rule(self, rule: RaftRule) -> RaftTally:

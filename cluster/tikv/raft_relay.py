@@ -117,6 +117,10 @@ class RaftRelay:
         """Return what a rule in force has done so far. Raises EnvironmentFailure."""
         return await self._ask("look", rule=rule)
 
+    async def suspend_raft_rule(self, rule: RaftRule) -> None:
+        """Let further messages pass a rule. Raises EnvironmentFailure."""
+        await self._ask("suspend", rule=rule)
+
     async def remove_raft_rule(self, rule: RaftRule) -> RaftTally:
         """End a rule, and return what it has done. Without a working relay, there is no rule to end."""
         if self.process is None or self.failure:

@@ -97,6 +97,8 @@ func (h *harness) obey(r *relay, o order, socket *os.File) error {
 		r.rules.add(o.Rule)
 	case "look":
 		done = r.rules.look(o.Rule.ID)
+	case "suspend":
+		r.rules.suspend(o.Rule.ID)
 	case "remove":
 		done = r.rules.remove(o.Rule.ID)
 	case "record":

@@ -18,6 +18,7 @@ type message struct {
 	link
 	regions []uint64 // only CheckLeader has several
 	names   []string // its type, then the changes of the region that its entries carry; see cluster/api/raft.py
+	born    []uint64 // the regions that its splits create
 	size    int
 	record  func(fate) // receives the decision of the rules before it takes effect; may be nil
 }
@@ -43,7 +44,8 @@ func readRaft(data []byte) (message, bool) {
 	if raft.Unmarshal(data) != nil {
 		return message{}, false
 	}
-	return message{regions: []uint64{raft.RegionId}, names: namesOf(raft.Message)}, true
+	names, born := contentOf(raft.Message)
+	return message{regions: []uint64{raft.RegionId}, names: names, born: born}, true
 }
 
 // readSnapshot reads the first chunk of a snapshot.
@@ -67,11 +69,11 @@ func readCheckLeader(data []byte) (message, bool) {
 	return found, true
 }
 
-func namesOf(raft *eraftpb.Message) []string {
+func contentOf(raft *eraftpb.Message) (names []string, born []uint64) {
 	name := transcript.TypeOf(raft)
-	names := []string{name}
+	names = []string{name}
 	if name != "append" {
-		return names
+		return names, born
 	}
 	for _, entry := range raft.Entries {
 		var command raft_cmdpb.RaftCmdRequest
@@ -81,9 +83,12 @@ func namesOf(raft *eraftpb.Message) []string {
 			if change, isChange := changeNames[command.AdminRequest.GetCmdType()]; isChange {
 				names = append(names, change)
 			}
+			for _, split := range command.AdminRequest.GetSplits().GetRequests() {
+				born = append(born, split.NewRegionId)
+			}
 		}
 	}
-	return names
+	return names, born
 }
 
 // filterBatch returns a BatchRaftMessage without the messages that `passes` rejects. It never encodes a message again,

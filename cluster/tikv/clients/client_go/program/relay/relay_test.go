@@ -166,6 +166,30 @@ func TestHeldMessagesOutliveTheirSenderInOrder(t *testing.T) {
 	s.expect(t, batch(heartbeat(5, 1)), batch(heartbeat(5, 2)))
 }
 
+func TestASuspendedRuleDeliversOldMessagesAfterNewOnes(t *testing.T) {
+	s := newStage(t)
+	s.rules.add(&rule{ID: 1, Action: "hold", Links: everyLink, Percent: 100})
+	equal(t, s.call(raftMethod, heartbeat(5, 1)), nil)
+	s.rules.suspend(1)
+	equal(t, s.call(raftMethod, heartbeat(5, 2)), nil)
+	s.expect(t, heartbeat(5, 2))
+	s.rules.remove(1)
+	s.expect(t, heartbeat(5, 1))
+}
+
+func TestARuleFollowsOnlyTheSplitsOfItsFamily(t *testing.T) {
+	split := func(region, born uint64) []byte {
+		splits := &raft_cmdpb.BatchSplitRequest{Requests: []*raft_cmdpb.SplitRequest{{NewRegionId: born}}}
+		data := must((&raft_cmdpb.RaftCmdRequest{AdminRequest: &raft_cmdpb.AdminRequest{Splits: splits}}).Marshal())
+		entries := []*eraftpb.Entry{{Data: data}}
+		return raft(region, eraftpb.Message{MsgType: eraftpb.MessageType_MsgAppend, Entries: entries})
+	}
+	s := newStage(t)
+	s.rules.add(&rule{ID: 1, Action: "lose", Links: everyLink, Family: []uint64{5}, Percent: 100})
+	equal(t, s.call(raftMethod, split(5, 7), split(6, 8), split(7, 9), heartbeat(9, 1), heartbeat(8, 1)), nil)
+	s.expect(t, split(6, 8), heartbeat(8, 1))
+}
+
 func TestDelayedMessagesArriveWhileTheRuleLasts(t *testing.T) {
 	s := newStage(t)
 	s.rules.add(&rule{ID: 1, Action: "delay", DelayMs: 200, Links: everyLink, Percent: 100})

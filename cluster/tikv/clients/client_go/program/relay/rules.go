@@ -23,6 +23,7 @@ type rule struct {
 	Percent  int
 	DelayMs  int `json:"delay_ms"`
 	After    string
+	Family   []uint64
 
 	tally     tally
 	held      []heldMessage // the oldest first
@@ -86,6 +87,17 @@ func (r *rules) look(id int) tally {
 	return tally{}
 }
 
+// suspend lets further messages pass a rule. It keeps those that it holds, so they arrive after newer ones.
+func (r *rules) suspend(id int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, each := range r.list {
+		if each.ID == id {
+			each.Percent = 0
+		}
+	}
+}
+
 // remove ends a rule, releases the messages that it holds, and returns what it has done.
 func (r *rules) remove(id int) tally {
 	r.mu.Lock()
@@ -117,6 +129,7 @@ func (r *rules) decide(m message, release func()) fate {
 func (r *rules) apply(m message, release func()) fate {
 	for _, each := range r.list {
 		each.watch(m)
+		each.adopt(m)
 	}
 	at := slices.IndexFunc(r.list, func(each *rule) bool { return each.matches(m) && rand.IntN(100) < each.Percent })
 	if at < 0 {
@@ -150,7 +163,23 @@ func (r *rule) watch(m message) {
 	}
 }
 
+// adopt adds the regions that split off the rule's family. A split is replicated before they can send anything.
+func (r *rule) adopt(m message) {
+	for _, region := range m.born {
+		if r.isInFamily(m.regions[0]) && !r.isInFamily(region) {
+			r.Family = append(r.Family, region)
+		}
+	}
+}
+
+func (r *rule) isInFamily(region uint64) bool {
+	return slices.Contains(r.Family, region)
+}
+
 func (r *rule) coversRegion(m message) bool {
+	if len(r.Family) > 0 {
+		return slices.ContainsFunc(m.regions, r.isInFamily)
+	}
 	return r.Region == 0 || slices.Contains(m.regions, r.Region)
 }
 
