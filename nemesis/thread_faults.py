@@ -7,8 +7,8 @@ from typing import Any, Final, cast
 
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.inside_stores import SLOW_THREADS, Threads
-from quorumquake.harness.config.option_types import NAMES, whole_number
-from quorumquake.harness.core.errors import require_names
+from quorumquake.harness.config.option_types import NAMES, choice, whole_number
+from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Effect, Harm, NodeEffect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
@@ -47,12 +47,17 @@ class Lagging(NodeEffect, frozen=True):
     stage = Stage.INSIDE_SERVERS
     pools: tuple[str, ...]
     stall_ms: int
+    stalls: str = "uniform"
 
     async def change(self, faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
-        """Stall the pools of all effects in force."""
+        """Stall the pools of all effects in force, in the way of the newest one."""
         del before
-        pools = [pool for each in after if isinstance(each, Lagging) for pool in each.pools]
-        return await cast("Threads", faults).slow_threads(self.node, pools, self.stall_ms)
+        in_force = [each for each in after if isinstance(each, Lagging)]
+        pools = [pool for each in in_force for pool in each.pools]
+        newest = in_force[-1] if in_force else self
+        # A user's cluster may have the method of earlier releases, without this argument.
+        way = {} if newest.stalls == "uniform" else {"stalls": newest.stalls}
+        return await cast("Threads", faults).slow_threads(self.node, pools, newest.stall_ms, **way)
 
     @property
     def harm(self) -> Harm:
@@ -72,7 +77,11 @@ class SlowThreads(StoreFault):
     wording = ("period of slow threads", "periods of slow threads")
     needs = (SLOW_THREADS,)
     aims_at = (("stores", 2), ("region-leader", 1), ("one", 1))
-    parameters = (Parameter("pools", NAMES), Parameter("stall_ms", whole_number(10, 5_000), STALL_MS[1]))
+    parameters = (
+        Parameter("pools", NAMES),
+        Parameter("stall_ms", whole_number(10, 5_000), STALL_MS[1]),
+        Parameter("stalls", choice("uniform", "logarithmic", "hold")),
+    )
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
         """Return the percentages of short, middle and long faults: few long ones, so that many pools get a turn."""
@@ -87,10 +96,13 @@ class SlowThreads(StoreFault):
         """Make a plan from a scenario's values. Without ``pools``, it has all."""
         plan = super().complete(given, topology)
         require_names("pool of threads", plan.get("pools", ()), POOLS)
+        if plan.get("stalls") == "hold" and len(plan["nodes"]) > 1:
+            raise UsageError("a hold stops the threads of one store at a time: name only one")
         return {**plan, "pools": list(plan.get("pools") or POOLS)}
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return an effect for each target store that runs."""
         targets = self.running_stores(plan, situation)
+        stalls = plan.get("stalls", "uniform")
         pools = tuple(POOLS[name] for name in plan["pools"])
-        return Injection(targets, [Lagging(node, pools, plan["stall_ms"]) for node in targets])
+        return Injection(targets, [Lagging(node, pools, plan["stall_ms"], stalls) for node in targets])

@@ -40,10 +40,11 @@ class Damage(msgspec.Struct, frozen=True):
 class Threads(Protocol):
     """The ability to slow single threads of a server down."""
 
-    async def slow_threads(self, node: str, pools: Sequence[str], stall_ms: int) -> Evidence:
+    async def slow_threads(self, node: str, pools: Sequence[str], stall_ms: int, stalls: str = "uniform") -> Evidence:
         """Keep stopping one thread at a time, for up to ``stall_ms``; without ``pools``, end that.
 
-        A pool is a regular expression for the beginning of its threads' names.
+        A pool is a regular expression for the beginning of its threads' names. ``stalls`` says how the lengths are
+        drawn: ``uniform`` or ``logarithmic``. With ``hold``, all threads of the pools stand still until the end.
         """
         ...
 

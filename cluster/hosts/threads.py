@@ -16,12 +16,13 @@ from quorumquake.cluster.api import Capability, Evidence
 from quorumquake.cluster.api.inside_stores import SLOW_THREADS
 from quorumquake.cluster.hosts.servers import Server, Servers
 from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, has_capabilities
-from quorumquake.cluster.linux.thread_stall import busy_thread, stall_thread, threads_of
+from quorumquake.cluster.linux.thread_stall import busy_thread, hold_threads, stall_thread, threads_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 
 _FIRST_STALL_S: Final = 15.0
 _RETRY_S: Final = 0.5
+_SHORTEST_S: Final = 0.001
 
 
 def why_no_slow_threads() -> str:
@@ -42,17 +43,18 @@ class ServerThreads:
         """Return whether this process may stop the threads of the servers."""
         return {SLOW_THREADS: Capability.unless(self._why_not or why_no_slow_threads())}
 
-    async def slow_threads(self, node: str, pools: Sequence[str], stall_ms: int) -> Evidence:
+    async def slow_threads(self, node: str, pools: Sequence[str], stall_ms: int, stalls: str = "uniform") -> Evidence:
         """Begin or end the stalls of a server's threads. The evidence counts them by the names of the threads."""
         measured = await self._stalls.pop(node).end() if node in self._stalls else {}
         if not pools:
             return Evidence(verified=True, measured=measured)
-        stalls = self._stalls[node] = _Stalls(self._servers[node], self._tracing[node], pools, stall_ms / 1000)
+        kind = {"uniform": _Stalls, "logarithmic": _LogarithmicStalls, "hold": _Hold}[stalls]
+        begun = self._stalls[node] = kind(self._servers[node], self._tracing[node], pools, stall_ms / 1000)
         try:
-            await asyncio.wait_for(stalls.has_begun.wait(), _FIRST_STALL_S)
+            await asyncio.wait_for(begun.has_begun.wait(), _FIRST_STALL_S)
         except TimeoutError:
             raise EnvironmentFailure(f"no thread of {node} could be stopped") from None
-        return Evidence(verified=True, measured={"stalls": dict(stalls.counts)})
+        return Evidence(verified=True, measured={"stalls": dict(begun.counts)})
 
     @contextlib.asynccontextmanager
     async def untraced(self, node: str) -> AsyncIterator[None]:
@@ -99,7 +101,10 @@ class _Stalls:
                     self.has_begun.set()
                 else:
                     self._names = {}
-                await call(worker, self._enough.wait, random.uniform(0, self._longest_s) if name else _RETRY_S)
+                await call(worker, self._enough.wait, self._draw_s() if name else _RETRY_S)
+
+    def _draw_s(self) -> float:
+        return random.uniform(0, self._longest_s)
 
     def _stall_one(self) -> str:
         """Stall a thread of a random pool, or any thread if the server has none of the pools.
@@ -110,5 +115,32 @@ class _Stalls:
         if not any(pools):
             self._names = threads_of(self._pid) or self._names  # a server that starts may get them yet
         tid = busy_thread(self._pid, random.choice([each for each in pools if each] or [list(self._names)]))
-        has_stood = stall_thread(self._pid, tid, random.uniform(0, self._longest_s), self._enough)
+        has_stood = stall_thread(self._pid, tid, self._draw_s(), self._enough)
         return self._names[tid] if has_stood else ""
+
+
+class _LogarithmicStalls(_Stalls):
+    """Has as many stalls of about 1 ms as of about 1 s, because nobody knows how wide a race is."""
+
+    def _draw_s(self) -> float:
+        return _SHORTEST_S * (self._longest_s / _SHORTEST_S) ** random.random()
+
+
+class _Hold(_Stalls):
+    """Stops all threads of the pools until the end, or until the server ends. It leaves a restarted server alone."""
+
+    async def _run(self) -> None:
+        loop = asyncio.get_running_loop()
+
+        def note(held: Sequence[int]) -> None:
+            self.counts.update(self._names[tid] for tid in held)
+            loop.call_soon_threadsafe(self.has_begun.set)
+
+        with ThreadPoolExecutor(1) as worker:
+            while not self._enough.is_set() and not self.counts:
+                pid = (await self._server.state()).pid
+                self._names = await loop.run_in_executor(worker, threads_of, pid)
+                pool = [tid for tid, name in self._names.items() if re.match("|".join(self._patterns), name)]
+                async with self._tracing:
+                    await loop.run_in_executor(worker, hold_threads, pid, pool, self._enough, note)
+                await loop.run_in_executor(worker, self._enough.wait, _RETRY_S)
