@@ -97,6 +97,7 @@ nav:
       - reference/raft.md
       - reference/settling.md
       - reference/stalls.md
+      - reference/storms.md
       - reference/failpoints.md
       - reference/inside-stores.md
       - reference/planted-bugs.md

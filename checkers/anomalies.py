@@ -372,7 +372,7 @@ _OF_PROGRESS: Final = {
         "A region took writes, but its resolved timestamp stood still for the bound, and no live lock held it back."),
     "stalled-library": Description("progress", "Stalled client library",
         "The client library kept failing to write a key, while an unchanged leader served direct requests for it."),
-    "diverged-records": Description("progress", "Diverged records",
+    "diverged-records": Description("progress, storm", "Diverged records",
         "Two replicas had applied the same Raft log, but had different records above the safe point."),
 }  # fmt: skip
 

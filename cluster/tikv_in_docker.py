@@ -64,6 +64,7 @@ from quorumquake.cluster.tikv.membership import StoreMembership
 from quorumquake.cluster.tikv.outages import TikvOutages
 from quorumquake.cluster.tikv.raft_relay import RaftRelay
 from quorumquake.cluster.tikv.refused_settings import refusal_in
+from quorumquake.cluster.tikv.region_orders import PdOrders
 from quorumquake.cluster.tikv.spare_stores import why_irreplaceable, why_no_placement
 from quorumquake.cluster.tikv.stop_timeout import stop_timeout_s
 from quorumquake.cluster.tikv.store_setup import RunNeeds
@@ -167,6 +168,7 @@ class DockerCluster(TikvCluster):
             StoreSettings(self.servers, self.layout.options.version),
             self.disks and DamagedStores(self, self.disks.of, self._logs.read, self._furnish),
             self.relay,
+            PdOrders(self.api, self.servers.name_at),
             self._outages,
         ]
 

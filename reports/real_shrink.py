@@ -6,12 +6,15 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from quorumquake.harness.core.text import count, printable
-from quorumquake.harness.outcomes.real_shrink import ENOUGH_FAILURES, FRESH_RUNS, ShrinkResult, TriedVariant
+from quorumquake.harness.outcomes.real_shrink import ENOUGH_FAILURES, FRESH_RUNS, PROGRAM, ShrinkResult, TriedVariant
 
 
 def variant_words(kinds: Sequence[str], changes: Mapping[str, Any]) -> str:
     """Describe a variant: ``kill, split; --commit async; no --deep``."""
-    options = [f"--{name} {value}" if value else f"no --{name}" for name, value in sorted(changes.items())]
+    options = [
+        f"--{name} {value}" if value else f"no --{name}" for name, value in sorted(changes.items()) if name != PROGRAM
+    ]
+    options += [f"the program '{changes[PROGRAM]}'"] if PROGRAM in changes else []
     return "; ".join([", ".join(kinds) or "no faults", *options])
 
 

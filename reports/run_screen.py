@@ -11,9 +11,11 @@ from typing import Final
 
 from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.gist import after_gist
+from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.text import count, duration, length
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.kept_data import read_kept_data
@@ -175,6 +177,7 @@ def _add_tested(screen: FirstScreen, results: Results, seen: Overview, folder: R
     screen.fact("operations", f"{seen.operations:,} in {length(seen.duration_ns)}: {outcomes}")
     verified = Counter(fault.kind for fault in seen.faults if fault.verified)
     screen.fact("faults", fault_totals(verified, len(seen.faults) - verified.total()) if seen.faults else "none")
+    screen.fact(STORM, results.details_of(STORM).get(MEASURED, ""))
     screen.optional("upgrade", upgrade_lines(results)[0] if steps_in(results) else "")
     if seen.served_share is not None:
         outage = seen.longest_outage if seen.outages else None

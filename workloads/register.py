@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Self
 
 from quorumquake.checkers.kinds import REGISTER
@@ -52,15 +52,19 @@ class Register(InEpochs):
 
     def next_read(self, draw: Stream) -> tuple[str, Any]:
         """Draw a read of a random register."""
-        return "read", [draw.choice(self._keys), None]
+        return "read", [draw.choice(self._open_keys()), None]
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
         """Draw a write of a unique value, or a compare-and-set that expects the latest known value."""
-        key = draw.choice(self._keys)
+        key = draw.choice(self._open_keys())
         value = next(self.unique)
         if draw.chance(1, 2):
             return "write", [key, value]
         return "cas", [key, [self._latest.get(key), value]]
+
+    def _open_keys(self) -> Sequence[int]:
+        """Return the registers that the next operation may use."""
+        return self._keys
 
     def observe(self, op: Op) -> None:
         """Remember the value that a successful operation read or wrote, for later compare-and-sets."""

@@ -52,8 +52,8 @@ class ProgressChecker:
             if isinstance(entry, Sweep):
                 finder.add(entry)
                 availability.add(entry)
-            elif isinstance(entry, Comparison) and (text := _difference_in(entry)):
-                _add(found, DIVERGED, text, entry.time, entry.time)
+            elif isinstance(entry, Comparison) and (text := difference_in(entry)):
+                add_timed(found, DIVERGED, text, entry.time, entry.time)
 
         doubts = [entry.failure] if entry.failure else []
         faults = faults_of(cast("History", history))
@@ -64,7 +64,7 @@ class ProgressChecker:
             if stall.proof is None or not begin.knows_faults:
                 doubts.append(f"{summary_of(stall)}, but {stall.doubt if begin.knows_faults else _FOREIGN}")
             else:
-                _add(
+                add_timed(
                     found, f"stalled-{stall.last.kind}", explain(stall, begin.bound_ms, faults), stall.start, stall.end
                 )
 
@@ -108,7 +108,8 @@ def comparable(comparison: Comparison) -> Iterator[tuple[str, str]]:
     return ((a, b) for a, b in itertools.combinations(sorted(applied), 2) if len({*applied[a], *applied[b]}) == 1)
 
 
-def _difference_in(comparison: Comparison) -> str:
+def difference_in(comparison: Comparison) -> str:
+    """Return a sentence on the first key in which comparable replicas differ; empty if there is none."""
     for a, b in comparable(comparison):
         first, second = (cast("ReplicaRecords", comparison.replicas[store]) for store in (a, b))
         for key in sorted(first.keys | second.keys):
@@ -129,7 +130,7 @@ def _require_plausible(sweep: Sweep, last_end: int) -> None:
         raise ValueError(f"a region has more than {_MOST_VOTERS} voters")
 
 
-def _add(found: FoundAnomalies, name: str, text: str, start: int, end: int) -> None:
+def add_timed(found: FoundAnomalies, name: str, text: str, start: int, end: int) -> None:
     """Add an anomaly that has times instead of operations."""
     before = len(found.anomalies)
     found.add(name, lambda: ([], text))

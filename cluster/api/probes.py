@@ -33,6 +33,7 @@ class Route(msgspec.Struct, frozen=True):
         leader: empty if PD knows none.
         peers: the id of the replica on each store, including learners.
         voters: the sets of which each must have a majority; two while the members change.
+        lags: the leader has reported a replica as pending, so PD would refuse a merge.
     """
 
     id: int
@@ -42,6 +43,7 @@ class Route(msgspec.Struct, frozen=True):
     leader: str
     peers: dict[str, int]
     voters: tuple[tuple[str, ...], ...]
+    lags: bool = False
 
     def contains(self, key: bytes) -> bool:
         """Return whether the key is in the region."""

@@ -351,8 +351,12 @@ class PdApi:
 
     async def transfer_region(self, region: int, leader: int, followers: Sequence[int]) -> None:
         """Give a region replicas on exactly these stores."""
-        roles = {"to_store_ids": [leader, *followers], "peer_roles": ["leader", *["follower"] * len(followers)]}
-        await self._operator({"name": "transfer-region", "region_id": region, **roles})
+        await self.place_region(region, {leader: "leader", **dict.fromkeys(followers, "follower")})
+
+    async def place_region(self, region: int, roles: Mapping[int, str]) -> None:
+        """The same with a role for each store: ``leader``, ``follower``, ``voter`` for either, or ``learner``."""
+        stores = {"to_store_ids": list(roles), "peer_roles": list(roles.values())}
+        await self._operator({"name": "transfer-region", "region_id": region, **stores})
 
     async def merge(self, source: int, target: int) -> None:
         """Merge a region into its neighbour ``target``."""
@@ -395,6 +399,10 @@ class PdApi:
         """Keep PD from moving, adding and removing replicas, and from merging regions."""
         kinds = ("region", "replica", "merge", "hot-region")
         await self._ask("POST", "/config", {f"{kind}-schedule-limit": 0 for kind in kinds})
+
+    async def lift_store_limits(self) -> None:
+        """Let each store gain and lose replicas as fast as it can, instead of 15 a minute."""
+        await self._ask("POST", "/stores/limit", {"rate": 100_000})
 
     async def evict_leaders(self, store_id: int) -> None:
         """Keep moving leaders away from a store."""

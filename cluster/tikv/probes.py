@@ -246,7 +246,8 @@ class TikvProbes:
     def _route_of(self, region: RegionView) -> Route:
         peers = {self._name_of(store): peer for store, peer in region.peers.items()}
         voters = tuple(tuple(sorted(map(self._name_of, each))) for each in region.voters)
-        return Route(region.id, region.start, region.end, region.epoch, self._name_of(region.leader), peers, voters)
+        leader = self._name_of(region.leader)
+        return Route(region.id, region.start, region.end, region.epoch, leader, peers, voters, region.lags)
 
     async def _ask_member(self, op: str, member: str, limit_s: float, **fields: Any) -> ProbeReply:
         if (address := self._members().get(member)) is None:

@@ -21,6 +21,7 @@ from quorumquake.cluster.tikv.refused_settings import why_refused
 from quorumquake.cluster.tikv.release_notices import bug_notices, limit_notices, settings_against_bugs
 from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
+from quorumquake.cluster.tikv.storm_settings import storm_settings
 from quorumquake.cluster.tikv.timers import timers_of
 from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, UNPERSISTED_LIMIT, can_vary, draw_settings
 from quorumquake.harness.config.options import DockerOptions
@@ -33,6 +34,7 @@ ONE_REPLICA: Final = (
     "max-replicas is 1, so each fault of a store takes its regions away: the run tests no replication, and may show "
     "too little"
 )
+_FOR_STORM: Final = "a storm needs these values instead of any others"
 _SMALLEST_INGESTED: Final = "server.snap-min-ingest-size"  # 2 MB by default, which is more than our regions have
 
 
@@ -50,6 +52,7 @@ class RunNeeds(NamedTuple):
         lost_store: PD must replace the replicas of a store meanwhile.
         later_version: the tag of a later release that will get the same settings; empty without an upgrade.
         only_new: no known bug may fail the run.
+        storm: regions will change many times a second.
     """
 
     stale_reads: bool = False
@@ -62,6 +65,7 @@ class RunNeeds(NamedTuple):
     lost_store: bool = False
     later_version: str = ""
     only_new: bool = False
+    storm: bool = False
 
 
 class StoreSetup:
@@ -156,6 +160,8 @@ class StoreSetup:
             varies_log=has_short_log and self._needs.raft_faults,
             has_outages=self._needs.outages,
         )
+        if self._needs.storm:
+            drawn = {key: each for key, each in drawn.items() if key not in self._additions[_FOR_STORM]}
         if self._options.topology:
             drawn = {key: each for key, each in drawn.items() if not is_pool(key) or each >= FEWEST_THREADS}
         return as_lines({key: each for key, each in drawn.items() if can_vary(self.version, key)})
@@ -179,7 +185,9 @@ class StoreSetup:
         """Return messages for the user on settings that were added or overridden, and on ignored or risky ones."""
         file = self._options.files_of("tikv") or "the settings of the stores"
         notes = [
-            f"added to {file}, because {why}: {', '.join(as_lines(each))}" for why, each in self._additions.items()
+            f"added to {file}, because {why}: {', '.join(as_lines(each))}"
+            for why, each in self._additions.items()
+            if self._given or why != _FOR_STORM  # that list is long, and the report has it
         ]
         notes += [f"{option} changes keys of {file}: {', '.join(each)}" for option, each in self.overridden().items()]
         pd_file = self._options.files_of("pd")
@@ -239,6 +247,8 @@ class StoreSetup:
             found["small snapshots would not be ingested as files"] = {_SMALLEST_INGESTED: "0KB"}
         if self._needs.lost_store:  # they depend on each other, so they also replace the user's values
             found["PD must replace a store's replicas within one outage"] = replacement_timers(self._chosen)
+        if self._needs.storm:
+            found[_FOR_STORM] = storm_settings(self._chosen, self._needs.seed)
         if self._avoids_bugs:
             found |= settings_against_bugs(self.version) or settings_against_bugs(last)
         if not self._options.files_of("tikv"):

@@ -47,6 +47,7 @@ SET_UP: Final = "set-up"  # the operation that writes the initial values of an e
 _IRREGULAR: Final = frozenset((READBACK, STALE_READ, SET_UP))
 HEAL_ALL: Final = "heal-all"  # the operation of the nemesis that ends all faults
 UPGRADE: Final = "upgrade"  # the operation of the nemesis that replaces a node
+STORM: Final = "storm"  # the workload, and the operation of the nemesis that runs the programs of its ranges
 
 # What the nemesis does for workloads after that.
 LEAD_FROM: Final = "lead-from"

@@ -30,11 +30,13 @@ from quorumquake.harness.features.resources import ResourceWatch, WindDown
 from quorumquake.harness.features.safe_ts import SafeTsReads
 from quorumquake.harness.features.settling.feature import Settling
 from quorumquake.harness.features.store_limits import StoreLimits
+from quorumquake.harness.features.storm.feature import StormRanges
 from quorumquake.harness.features.upgrade.feature import Upgrade
 
 # The order decides the bytes of a seed, and the order of the verdicts: a later feature wraps the earlier ones.
 FEATURES: list[type[Feature]] = [
     Upgrade,  # first, because it replaces the main phase
+    StormRanges,  # likewise
     Extension,
     WindDown,  # after the features that prolong the main phase, so that it ends them too
     ResourceWatch,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from quorumquake.harness.core.op import UPGRADE
+from quorumquake.harness.core.op import STORM, UPGRADE
 from quorumquake.harness.history.fault_rows import KindRow, NemesisRow, Setup
 from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS
 
@@ -182,7 +182,8 @@ TABLE: Final = (
 _NEMESES: Final = {row.name: row for row in TABLE}
 OUTAGE_KINDS: Final = tuple(kind.name for kind in _NEMESES[OUTAGE].kinds)
 _KINDS: Final = {kind.name: kind for row in TABLE for kind in row.kinds} | {
-    UPGRADE: KindRow(UPGRADE, "", "{nodes} {was} upgraded {span}")  # a history records its steps like faults
+    UPGRADE: KindRow(UPGRADE, "", "{nodes} {was} upgraded {span}"),  # a history records its steps like faults
+    STORM: KindRow(STORM, "", "Each range changed under its own faults of Raft messages {span}"),
 }
 
 

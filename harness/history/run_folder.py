@@ -33,6 +33,7 @@ JOURNAL = "journal.jsonl"
 LEADERS = "leaders.jsonl"
 FEED = "feed.jsonl"
 PROBES = "probes.jsonl"
+STORM_RECORD = "storm.jsonl"
 REQUESTS = "requests.bin"
 MESSAGES = "messages.bin"
 EXITS = "exits.json"
@@ -70,6 +71,7 @@ class RunFolder:
         self.leaders = path / LEADERS
         self.feed = path / FEED
         self.probes = path / PROBES
+        self.storm = path / STORM_RECORD
         self.requests = path / REQUESTS
         self.messages = path / MESSAGES
         self.exits = path / EXITS

@@ -52,3 +52,4 @@ class ShrinkResult(msgspec.Struct, frozen=True):
 SHRUNK: Final = "shrunk.json"
 FRESH_RUNS: Final = 5  # measure a scenario after the search has selected it
 ENOUGH_FAILURES: Final = 3  # among those confirm it
+PROGRAM: Final = "program"  # the change that lets all ranges of a storm run the same steps

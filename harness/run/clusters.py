@@ -10,7 +10,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorumquake.cluster.api import READ_REPLICAS, READ_WEAKLY, Capability, Cluster, Node
+from quorumquake.cluster.api import READ_REPLICAS, READ_WEAKLY, RELAY_RAFT, Capability, Cluster, Node
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import facilities_of
@@ -29,6 +29,7 @@ from quorumquake.harness.config.option_types import MIXED, NONE
 from quorumquake.harness.config.options import UNNAMED_HOSTS, RunOptions
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
+from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.history.fault_rows import Setup
@@ -46,6 +47,7 @@ from quorumquake.workloads.parts.registry import WORKLOADS, Traits, traits_of
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
 _UNLISTED: Final = {
+    RELAY_RAFT: Capability(False, "it needs a real TiKV that the run creates: use --cluster docker"),
     RAW_KEYS: Capability(available=False, reason="it needs a real TiKV, such as --cluster docker"),
     READ_WEAKLY: Capability(False, "it needs a real TiKV that the run creates: use --cluster docker with client-go"),
 }
@@ -187,6 +189,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
         raft_faults=needs_setup(options.nemesis, Setup.RELAY),
         outages=needs_setup(options.nemesis, Setup.IDLE_REGIONS),
         only_new=options.only_new,
+        storm=options.workload == STORM,
         later_version="".join(options.releases[1:]),
     )
 

@@ -57,6 +57,7 @@ class Scene:
 
     def __init__(self, history: History, results: Results, story: Story | None) -> None:
         self._history = history
+        self._named_groups = {step.where for step in story.steps} if story else set()
         self.timed = bool(history.time[-1] > history.time[0])
         first = int(history.time[0])
         self.origin = first - first % SECOND if self.timed and (first > _DAY or begin_of_epoch(history)) else 0
@@ -143,12 +144,14 @@ class Scene:
         return "; ".join(filter(None, (plan_words(fault), "" if has_evidence else "not verified")))
 
     def describe_leaders(self, changes: Sequence[LeaderChange]) -> list[dict[str, Any]]:
-        """Return the leaders of PD and of the regions that changed most, for the timeline's script.
+        """Return the leaders of PD, of the story's regions and of those that changed most, for the timeline's script.
 
         Each dict has the ``group`` and its ``terms`` as (begin, end, node). Omissions are added to ``self.notes``.
         """
         terms = leader_terms(changes) if self.timed else {}
-        groups = sorted(terms, key=lambda group: (group != "pd", -len(terms[group]), group))[:_GROUPS]
+        groups = sorted(
+            terms, key=lambda group: (group != "pd", group not in self._named_groups, -len(terms[group]), group)
+        )[:_GROUPS]
         if left_out := len(terms) - len(groups):
             self.notes.append(f"The leaders of {count(left_out, 'other region')} are not drawn.")
         if any(len(terms[group]) > _TERMS for group in groups):

@@ -19,6 +19,7 @@ from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, read_c
 from quorumquake.harness.history.request_notes import REQUEST_ROUND
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
+from quorumquake.harness.history.storm_record import read_storm
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.node_logs import NodeLogs
@@ -30,9 +31,11 @@ from quorumquake.reports.story.faults import request_faults, split_faults
 from quorumquake.reports.story.focus import Focus, find_focus
 from quorumquake.reports.story.model import Step, Story, StoryFault
 from quorumquake.reports.story.names import Names
+from quorumquake.reports.story.programs import add_programs
 from quorumquake.reports.story.read_clues import read_clues
 from quorumquake.reports.story.record import Record
 from quorumquake.reports.story.requests import StoryRequests, ended, with_traced_timestamps
+from quorumquake.reports.story.stall import STUCK, add_stall
 from quorumquake.reports.story.steps import MOST_REQUESTS, request_steps
 from quorumquake.reports.story.versions import KeyVersions
 from quorumquake.reports.wording import describe_anomaly, exits_in, leading_anomaly
@@ -60,6 +63,8 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
         place = _fill(story, anomaly, folder, results, history)
         named = Place(named_region(story.crash.panic if story.crash else anomaly.explanation))
         add_cause(story, anomaly, place or named, results.broken_rules())
+        if folder and folder.storm.exists():
+            add_programs(story, read_storm(folder.storm), (place or named).regions, anomaly.end_ns or 0)
     except Exception as error:  # noqa: BLE001 (the verdict and its proof stand without the story)
         story.missing.append(f"The story is incomplete: {type(error).__name__}: {printable(str(error))}.")
     return story
@@ -75,6 +80,9 @@ def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Res
         history = history.part(anomaly.epoch) if isinstance(anomaly.epoch, int) else common
     if end := next((each for each in exits_in(results) if each.describe() in anomaly.explanation), None):
         add_crash(story, end, faults_of(common), NodeLogs.open(folder) if folder else None)
+        return None
+    if anomaly.name in STUCK and folder:
+        add_stall(story, anomaly, NodeLogs.open(folder))
         return None
     focus = find_focus(anomaly, results, history)
     story.title += f": {focus.key}" if focus.key else ""

@@ -32,6 +32,7 @@ from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.storm_record import read_storm
 from quorumquake.harness.outcomes.real_shrink import SHRUNK, ShrinkResult, TriedVariant
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import Finished, run
@@ -41,6 +42,7 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.real_shrink import shrink_text, variant_words
 from quorumquake.reports.story.build import build_story
+from quorumquake.reports.story.crash import named_region
 
 _USUAL_LENGTH_S: Final = 150  # the original run may have been lucky to fail early
 _LENGTH_MARGIN: Final = 1.5  # times the time that the original run needed to fail
@@ -87,6 +89,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         repeats.run_variant,
         lambda: deadline - time.monotonic(),
         length_s,
+        programs=_programs_before(anomaly, source),
     )
     try:
         ended = _search_to_end(search)
@@ -135,6 +138,12 @@ def _suspicion_in(folder: RunFolder, results: Results, history: History, anomaly
     if story is None or sort_of(results.anomalies()[story.anomaly]) != sort_of(anomaly):
         return suspicion_of(anomaly, faults_of(history), ())
     return suspicion_of(results.anomalies()[story.anomaly], faults_of(history), [each.kind for each in story.touching])
+
+
+def _programs_before(anomaly: Anomaly, folder: RunFolder) -> list[str]:
+    """Return the last programs that a storm ran on the region of an anomaly; none for other runs."""
+    found = read_storm(folder.storm).leading_to(named_region(anomaly.explanation), anomaly.end_ns or 0)
+    return list(dict.fromkeys(each.program for each in found))
 
 
 def _search_to_end(search: VariantSearch) -> ExitCode:

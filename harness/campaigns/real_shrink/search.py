@@ -11,7 +11,8 @@ from statistics import fmean
 from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.campaigns.real_shrink.causes import FEW_KINDS, Kinds, PossibleCauses
-from quorumquake.harness.outcomes.real_shrink import ENOUGH_FAILURES, FRESH_RUNS
+from quorumquake.harness.core.storm_steps import StormStep, parse_program, program_text
+from quorumquake.harness.outcomes.real_shrink import ENOUGH_FAILURES, FRESH_RUNS, PROGRAM
 
 OVERHEAD_S: Final = 35.0  # to start, check and remove a cluster; the estimate until a run has taken longer
 _ATTEMPTS: Final = 2  # at each further simplification
@@ -24,6 +25,16 @@ class Variant(NamedTuple):
 
     kinds: Kinds
     changes: frozenset[OptionValue] = frozenset()
+
+    @property
+    def steps(self) -> list[StormStep]:
+        """The steps of its program; none if it has no such change."""
+        program = dict(self.changes).get(PROGRAM)
+        return parse_program(program) if program else []
+
+    def with_program(self, program: str) -> Variant:
+        """Return the variant with this program instead of its own."""
+        return self._replace(changes=frozenset((dict(self.changes) | {PROGRAM: program}).items()))
 
 
 class Repeat(NamedTuple):
@@ -51,6 +62,7 @@ class VariantSearch:
         repeat: runs a variant once. Its second argument says whether the run is a fresh one.
         left_s: returns the time that remains.
         length_s: the time limit of each run.
+        programs: those that may have led to the finding of a storm, the likeliest first.
 
     Attributes:
         trials: the runs that served to select each variant.
@@ -64,11 +76,14 @@ class VariantSearch:
         repeat: Callable[[Variant, bool], Repeat],
         left_s: Callable[[], float],
         length_s: float,
+        *,
+        programs: Sequence[str] = (),
     ) -> None:
         self.trials: dict[Variant, list[Repeat]] = {}
         self.fresh: dict[Variant, list[Repeat]] = {}
         self._causes = PossibleCauses(suspicion)
         self._simpler = simpler
+        self._programs = list(programs)
         self._repeat = repeat
         self._left_s = left_s
         self._selected = [Variant(frozenset(suspicion))]  # the whole run, and then each variant that has failed
@@ -79,7 +94,7 @@ class VariantSearch:
     def run(self) -> None:
         """Search until the time is over, or nothing is left to try."""
         while variant := self._smallest_promising():
-            variant = self._with_few_kinds(variant)
+            variant = self._with_few_kinds(self._with_one_program(variant))
             self._measure(variant)
             if self._is_confirmed(variant):
                 self._measure(self._simplified(variant))
@@ -96,6 +111,19 @@ class VariantSearch:
     def _smallest_promising(self) -> Variant | None:
         return min((each for each in self._selected if not self._is_too_rare(each)), key=_size, default=None)
 
+    def _with_one_program(self, variant: Variant) -> Variant:
+        """Find a program that fails when all ranges run it, and drop steps. Return the last variant that failed."""
+        while self._programs and not variant.steps:
+            if failing := self._if_it_fails(variant.with_program(self._programs.pop(0))):
+                return self._with_fewer_steps(failing)
+        return variant
+
+    def _with_fewer_steps(self, variant: Variant) -> Variant:
+        for at in reversed(range(len(variant.steps))):
+            if rest := variant.steps[:at] + variant.steps[at + 1 :]:
+                variant = self._if_it_fails(variant.with_program(program_text(rest))) or variant
+        return variant
+
     def _with_few_kinds(self, variant: Variant) -> Variant:
         """Leave out kinds of faults until few remain. Return the last variant that failed."""
         too_rare = [each.kinds for each in self.fresh if self._is_too_rare(each)]
@@ -106,7 +134,7 @@ class VariantSearch:
                 kinds = frozenset(self._causes.most_suspected(variant.kinds)[:FEW_KINDS])
             if kinds is None:
                 break
-            variant = self._if_it_fails(Variant(kinds)) or variant
+            variant = self._if_it_fails(variant._replace(kinds=kinds)) or variant
         return variant
 
     def _simplified(self, variant: Variant) -> Variant:
@@ -144,7 +172,8 @@ class VariantSearch:
         self._whole_s.append(took_s + outcome.unused_s)
         if outcome.failed:
             self._failing_s.append(took_s)
-        self._causes.record_run(variant.kinds, failed=outcome.failed, suspicion=outcome.suspicion)
+        if outcome.failed or not variant.steps:  # otherwise the program may be the reason
+            self._causes.record_run(variant.kinds, failed=outcome.failed, suspicion=outcome.suspicion)
         return outcome.failed
 
     def _whole_run_s(self) -> float:
@@ -168,5 +197,5 @@ class VariantSearch:
         return self._fresh_count(variant, failed=False) > FRESH_RUNS - ENOUGH_FAILURES
 
 
-def _size(variant: Variant) -> tuple[int, int]:
-    return len(variant.kinds), -len(variant.changes)
+def _size(variant: Variant) -> tuple[int, int, int]:
+    return len(variant.kinds), -len(variant.changes), len(variant.steps)

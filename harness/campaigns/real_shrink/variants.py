@@ -16,8 +16,10 @@ from quorumquake.harness.config.option_types import MIXED, NONE
 from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import StreamsChecks
+from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.history.fault_table import TABLE, needs_disks
+from quorumquake.harness.outcomes.real_shrink import PROGRAM
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.fault_planning import make_schedule, topology_of
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
@@ -132,10 +134,12 @@ class VariantScenarios:
             plan = plan_run(dataclasses.replace(spec, faults=faults))
             return scenario_of(plan.spec, plan.schedule)
         plan = plan_run(spec)
-        return scenario_of(plan.spec, _schedule_with(variant.kinds, plan))
+        return scenario_of(plan.spec, plan.schedule if spec.workload == STORM else _schedule_with(variant.kinds, plan))
 
     def _spec_of(self, variant: Variant) -> RunSpec:
         options = {**self._options, **dict(variant.changes), "nemesis": names_of(variant.kinds)}
+        if program := options.pop(PROGRAM, ""):
+            options["workload-opt"] = {**options["workload-opt"], PROGRAM: program}
         if variant.kinds & _NEED_DISKS:
             options["disks"] = True
         if StaleLease.kind not in variant.kinds:

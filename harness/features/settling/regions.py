@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.progress.explain import symptom_of
 from quorumquake.cluster.api.probes import Answer, Route
+from quorumquake.cluster.api.replica_probes import catch_up
 from quorumquake.harness.core.probes import Attempt, ReplicaState, Subject
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.settling.prober import Prober, key_name
@@ -131,7 +132,7 @@ class RegionProbe:
     async def _probe_replica(
         self, route: Route, leader: str, store: str, state: ReplicaState | Answer, target: int
     ) -> Attempt:
-        answer = _catch_up(state, route.peers[store], target)
+        answer = catch_up(state, route.peers[store], target)
         progress = state.applied if isinstance(state, ReplicaState) else 0
         if answer.outcome == "served" and store != leader:
             answer = await self._prober.read(route, store)
@@ -143,15 +144,3 @@ class RegionProbe:
 def _has_passed(attempt: Attempt) -> bool:
     """The wait does not go on for a lock to expire: after a clock fault, PD's time can stand still for minutes."""
     return not attempt.error or attempt.lock == "alive" or (attempt.is_late and attempt.kind != "timestamps")
-
-
-def _catch_up(state: ReplicaState | Answer, peer: int, target: int) -> Answer:
-    if isinstance(state, Answer):  # a status port that does not answer says nothing about the replica
-        return state if state.outcome == "not-leader" else Answer("unsupported", state.error)
-    if state.peer != peer:
-        return Answer("refused", f"the store has the replica {state.peer} instead of {peer}")
-    if state.applied < target:
-        return Answer("refused", f"it has applied index {state.applied} of {target}")
-    if state.merges_into:
-        return Answer("refused", f"its merge into region {state.merges_into} has not ended")
-    return Answer("served")

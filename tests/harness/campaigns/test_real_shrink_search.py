@@ -103,3 +103,14 @@ def test_one_run_without_the_finding_rules_nothing_out():
             return super().chance_of(variant) if self.runs else 0
 
     assert reaches_goal(Unlucky(chance=1, noticed=1))
+
+
+def test_a_storm_shrinks_to_the_needed_steps_of_the_program_that_fails():
+    def repeat(variant, _is_fresh):
+        return Repeat({"split b", "merge a b"} <= {step.text for step in variant.steps})
+
+    programs = ["idle; split b", "wait; split b; write a; merge a b; deliver"]
+    search = VariantSearch({"kill": NEARBY}, [], repeat, lambda: 3600, LENGTH_S, programs=programs)
+    search.run()
+    assert search.best() == Variant(frozenset(), frozenset({("program", "split b; merge a b")}))
+    assert len(search.fresh[search.best()]) == 5

@@ -175,7 +175,7 @@ def test_convert_warns_of_a_spreadsheet(tmp_path, capfd, available, monkeypatch)
 
 
 def test_each_workload_has_a_profile():
-    assert WORKLOADS.keys() - memory_estimate.OF_WORKLOADS.keys() == {"placement", "weak-reads"}  # need Docker
+    assert WORKLOADS.keys() - memory_estimate.OF_WORKLOADS.keys() == {"placement", "storm", "weak-reads"}  # need Docker
 
 
 @pytest.mark.parametrize("workload", ["counter", "set"])

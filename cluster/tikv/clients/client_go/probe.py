@@ -29,6 +29,7 @@ class RegionView(msgspec.Struct, frozen=True):
     voters: list[list[int]]
     start: bytes = b""
     end: bytes = b""
+    lags: bool = False
 
 
 class StoreView(msgspec.Struct, frozen=True):

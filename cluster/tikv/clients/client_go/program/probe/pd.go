@@ -22,6 +22,7 @@ type regionView struct {
 	Leader uint64            `json:"leader"`
 	Peers  map[uint64]uint64 `json:"peers"`
 	Voters [][]uint64        `json:"voters"`
+	Lags   bool              `json:"lags,omitempty"`
 }
 
 type storeView struct {
@@ -67,7 +68,8 @@ func (c call) routes(ctx context.Context) reply {
 		region := each.GetRegion()
 		if start, end, hasKeys := c.clip(region.GetStartKey(), region.GetEndKey()); hasKeys {
 			peers, voters := membersOf(region)
-			view := regionView{region.GetId(), start, end, epochOf(region), each.Leader.GetStoreId(), peers, voters}
+			leader, lags := each.Leader.GetStoreId(), len(each.PendingPeers) > 0
+			view := regionView{region.GetId(), start, end, epochOf(region), leader, peers, voters, lags}
 			answer.Regions = append(answer.Regions, view)
 		}
 	}

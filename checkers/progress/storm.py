@@ -1,0 +1,98 @@
+"""The checker ``storm``, which reads ``storm.jsonl``. The checker ``progress`` judges the parked ranges."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any, Final
+
+from quorumquake.checkers.evidence import FoundAnomalies
+from quorumquake.checkers.invariants import MEASURED
+from quorumquake.checkers.progress.checker import DIVERGED, add_timed, comparable, difference_in
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import SETTLE, STORM
+from quorumquake.harness.core.text import count
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import STORM_RECORD, RunFolder, open_regular
+from quorumquake.harness.history.storm_record import RangeProgram, read_storm
+
+# The fields identify an event, which all replicas log, and log again after a restart.
+_LOGGED: Final = {
+    "merges": (b'["execute CommitMerge"]', (b"region_id", b"index")),
+    "rollbacks": (b"cmd_type: RollbackMerge", (b"region_id", b"index")),
+    "destroyed": (b'["peer destroy itself"]', (b"peer_id",)),
+}
+_FIELD: Final = re.compile(rb"\[(\w+)=(\d+)\]")
+
+
+class StormChecker:
+    """Reports replicas that differ after a program, and answers unknown if the programs have shown too little."""
+
+    name = STORM
+
+    def __init__(self, folder: RunFolder | None) -> None:
+        self._folder = folder
+
+    def check(self, history: History, context: CheckContext) -> Verdict:
+        """Judge the record, and count what the storm has reached."""
+        del context
+        if self._folder is None:
+            return Verdict(STORM, "unknown", note=f"the history was given without its {STORM_RECORD}")
+        programs, failure = read_storm(self._folder.storm)
+        found = FoundAnomalies()
+        for comparison in (each for program in programs for each in program.comparisons):
+            if text := difference_in(comparison):
+                add_timed(found, DIVERGED, text, comparison.time, comparison.time)
+        details = _totals(programs) | _logged_events(self._folder)
+        details[MEASURED] = _summary(details)
+        return found.verdict(STORM, failure or _doubt(details, history), details=details)
+
+
+def _totals(programs: Sequence[RangeProgram]) -> dict[str, Any]:
+    steps = [step for each in programs for step in each.steps]
+    return {
+        "programs": len(programs),
+        "outcomes": dict(Counter(each.outcome for each in programs)),
+        "suspects": sum(bool(each.obstacles) for each in programs),
+        "steps": len(steps),
+        "steps_done": sum(not step.failure for step in steps),
+        "disturbed": sum(each.disturbed for each in programs),
+        "compared": sum(any(comparable(comparison)) for each in programs for comparison in each.comparisons),
+    }
+
+
+def _doubt(totals: dict[str, Any], history: History) -> str:
+    outcomes = totals["outcomes"]
+    has_settled = any(op.f == SETTLE and op.value and not op.value.get("unsettled") for op in history.nemesis_ops())
+    if (open_ranges := outcomes.get("parked", 0) + outcomes.get("unfinished", 0)) and not has_settled:
+        return f"nothing shows that {count(open_ranges, 'range')} healed after the storm"
+    if not outcomes.get("healed"):
+        return "no range healed after a program without a restart of a store: raise --time-limit"
+    return "" if totals["steps_done"] else "no step of a program had its effect"
+
+
+def _logged_events(folder: RunFolder) -> dict[str, int]:
+    """Count events in the stores' logs; nothing if those have none, as at another level. They decide no verdict."""
+    events: set[tuple[Any, ...]] = set()
+    for path in folder.logs.glob("kv*.log"):
+        try:
+            with open_regular(path) as file:
+                for line in file:
+                    for name, (words, fields) in _LOGGED.items():
+                        if words in line and None not in (ids := [*map(dict(_FIELD.findall(line)).get, fields)]):
+                            events.add((name, *ids))
+        except OSError:
+            return {}
+    return {name: sum(each[0] == name for each in events) for name in _LOGGED} if events else {}
+
+
+def _summary(totals: dict[str, Any]) -> str:
+    programs = (
+        f"{count(totals['programs'], 'program')}, {totals['outcomes'].get('healed', 0):,} healed without a restart"
+    )
+    if "merges" not in totals:
+        return programs
+    merges = f"{count(totals['merges'], 'merge')}, {totals['rollbacks']:,} more rolled back"
+    return f"{programs}; {merges}, {count(totals['destroyed'], 'replica')} destroyed"

@@ -1,0 +1,1 @@
+"""Runs the programs of the workload ``storm`` beside its load."""

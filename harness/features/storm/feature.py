@@ -1,0 +1,203 @@
+"""Joins the ranges of a storm, their checker and their section of the report to a run."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import AsyncIterator, Mapping
+from typing import TYPE_CHECKING, Any, Final, cast
+
+import msgspec
+
+from quorumquake.checkers.progress.storm import StormChecker
+from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS, RaftMessages
+from quorumquake.cluster.api.region_orders import RegionOrders
+from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, has_capabilities
+from quorumquake.cluster.tikv.layout import replicas_of
+from quorumquake.harness.config.given_options import cluster_in
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import UsageError, describe
+from quorumquake.harness.core.generators import any_of, at_times, on_nemesis, time_limit, unless
+from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
+from quorumquake.harness.core.op import INFO, NEMESIS, STORM, Op
+from quorumquake.harness.core.probes import End
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.text import instant
+from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.storm_record import RangeProgram
+from quorumquake.nemesis.client import Performed, carry_out
+from quorumquake.nemesis.effects import Dead
+from quorumquake.nemesis.schedule import Schedule
+from quorumquake.nemesis.situation import Topology
+from quorumquake.nemesis.storm.ground import Ground
+from quorumquake.nemesis.storm.lane import run_range
+from quorumquake.nemesis.storm.schedule import storm_schedule
+from quorumquake.reports.storm import storm_sections
+
+if TYPE_CHECKING:
+    from quorumquake.workloads.storm import Storm
+
+_RANGES_PER_CORE: Final = 8
+_MOST_RANGES: Final = 64  # by default; one Python process drives all
+_LOOK_S: Final = 0.2
+# Other nemeses change regions or stores behind the programs' backs, or need a calm cluster.
+_NEMESES: Final = (
+    "kill", "stop", "pause", "power-loss", "store-power-loss", "slow-threads", "failpoints", "partition", "network",
+)  # fmt: skip
+
+
+class StormRanges(Feature):
+    """Runs all ranges as one operation of the nemesis, so the probes excuse what their faults cause.
+
+    No other fault starts while a range is parked. If one stays parked for the bound, the main phase ends, and the
+    operation ``settle`` judges all suspects without any fault.
+    """
+
+    def __init__(self, spec: RunSpec, settings: Settings) -> None:
+        super().__init__(spec, settings)
+        settings.settles = True
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.workload == STORM and spec.docker is not None
+
+    @staticmethod
+    def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
+        if workload != STORM or not cluster_in(given).new_servers:
+            return {}
+        ranges = min(_RANGES_PER_CORE * (os.cpu_count() or 1), _MOST_RANGES)
+        servers = {} if given.get("topology") else {"pd": 1, "kv": (given.get("replicas") or USUAL_REPLICAS) + 1}
+        return servers | {
+            "workload-opt": {"ranges": ranges},
+            "nemesis": ("kill", "slow-threads") if has_capabilities(CAP_SYS_PTRACE) else ("kill",),
+            "record-messages": True,
+            "tick-ms": QUICK_TICK_MS,
+            "time-limit": 180.0,
+            "concurrency": ranges,
+            "rate": ranges / 2,
+        }
+
+    def refuse(self, workload: Workload) -> None:
+        spec = self.spec
+        assert spec.docker is not None
+        if spec.upgrade_to or spec.zones or not spec.record_messages:
+            raise UsageError("a storm needs --record-messages, and works with neither --upgrade-to nor --zones")
+        if others := [name for name in spec.nemesis if name not in _NEMESES]:
+            raise UsageError(f"a storm does not work with the nemesis {others[0]}: use some of {', '.join(_NEMESES)}")
+        if not USUAL_REPLICAS <= replicas_of(spec.docker) < spec.docker.kv:
+            raise UsageError("a storm needs at least three replicas and a spare store, such as --replicas 3 --kv 4")
+        for step in cast("Storm", workload).program or ():
+            if (store := max(step.stores, default=0)) > spec.docker.kv:
+                raise UsageError(f"the step '{step.text}' needs {store} stores: add --kv {store}")
+
+    def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
+        if self.spec.faults is not None:
+            return schedule
+        return storm_schedule(schedule, topology.stores, Streams(self.spec.seed)(STORM, "faults"))
+
+    # The run.
+
+    def join(self) -> bool:
+        self._workload = cast("Storm", self.run.workload)
+        self._is_over = False
+        return True
+
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        from quorumquake.harness.workers.own_client import own_probes  # noqa: PLC0415 (a check loads no client)
+
+        assert self.run.folder is not None
+        await cast("RegionOrders", self.run.cluster.faults).take_over_regions()
+        with self.run.folder.storm.open("ab", buffering=0) as self._file:
+            async with own_probes(self.run) as self._probes:
+                yield
+
+    def background_task(self, clock: Clock, origin_ns: int) -> None:
+        cluster = self.run.cluster
+        assert self.spec.docker is not None
+        self._timers = facilities_of(cluster).timers()
+        self._ground = Ground(
+            probes=self._probes,
+            orders=cast("RegionOrders", cluster.faults),
+            relay=cast("RaftMessages", cluster.faults),
+            clock=clock,
+            record=self._record,
+            stores=Topology.of(cluster.nodes, (), ()).stores,
+            replicas=replicas_of(self.spec.docker),
+            election_s=self._timers.election_ms / 1000,
+            resting=self._workload.resting,
+        )
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        if phase == "paced load":
+            self._load = generator
+        if phase != "main":
+            return generator
+        assert self.run.nemesis is not None
+        self._faults = self.run.nemesis.generator()
+        self._faults.awaits_clients = False  # some client always waits for a range that is cut off
+        storm = on_nemesis(at_times([(0, Op(-1, 0, NEMESIS, INFO, STORM, {"id": 0}))]))
+        main = time_limit(any_of(storm, self._load, self._faults), self.spec.time_limit_ns)
+        return unless(main, lambda: self._is_over)
+
+    def nemesis_ops(self) -> NemesisOps:
+        return {STORM: lambda op: carry_out(op, self._blow(), lambda _: "")}
+
+    def limit_safe_point(self, ts: int) -> int:
+        self._ground.safe_point = max(self._ground.safe_point, ts)
+        return ts
+
+    def tick(self, recorded_until: int) -> None:
+        assert self.run.nemesis is not None
+        self._faults.held = bool(self._ground.parked)
+        if any(isinstance(effect, Dead) for fault in self.run.nemesis.in_force() for effect in fault.effects):
+            self._ground.last_death = self._ground.clock.now()
+
+    async def _blow(self) -> Performed:
+        """Run all ranges until the main phase ends."""
+        workload = self._workload
+        streams = Streams(self.spec.seed).below(STORM)
+        failure = ""
+        try:
+            async with asyncio.TaskGroup() as group:
+                lanes = [
+                    group.create_task(run_range(self._ground, at, workload.borders(at), streams(at), workload.program))
+                    for at in range(workload.ranges)
+                ]
+                await self._await_end()
+                for lane in lanes:
+                    lane.cancel()
+        except ExceptionGroup as errors:
+            failure = f"the storm failed: {describe(errors.exceptions[0])[0]}"
+            raise errors.exceptions[0] from None
+        finally:
+            self._is_over = True
+            self._record(End(failure))
+        return [], Evidence(verified=True, measured={"ranges": workload.ranges})
+
+    async def _await_end(self) -> None:
+        ground = self._ground
+        while (now := ground.clock.now()) < self.spec.time_limit_ns:
+            for number, since in ground.parked.items():
+                if now - since > self._timers.bound_ms * MILLISECOND:
+                    self.run.warn(f"the storm ended early, at {instant(now)}, because range {number} had not healed")
+                    return
+            await asyncio.sleep(_LOOK_S)
+
+    def _record(self, entry: RangeProgram | End) -> None:
+        self._file.write(msgspec.json.encode(entry) + b"\n")
+
+    # The check and the report.
+
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
+        return checkers if case.in_progress else [*checkers, StormChecker(case.folder)]
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        return storm_sections(results, folder)

@@ -1,0 +1,87 @@
+"""``storm.jsonl``: the programs of a storm, and how each ended. Times are ns since the run began."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from pathlib import Path
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+
+from quorumquake.harness.core.probes import Comparison, End, ReplicaState
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.history.run_folder import STORM_RECORD, open_regular
+
+_LAST: Final = 2  # an earlier program can leave the state that a later one meets
+
+ProgramOutcome = Literal[
+    "unfinished",  # the storm ended first
+    "healed",  # all replicas caught up
+    "restarted",  # they caught up, but a store restarted meanwhile, which can cure a stuck replica
+    "parked",  # they have not caught up
+]
+
+
+class TakenStep(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A step and its start. ``failure`` says why it has not had its effect in time; the program goes on anyway."""
+
+    time: int
+    text: str
+    failure: str = ""
+
+
+class RangeProgram(msgspec.Struct, tag="program"):
+    """One program on one range. A later line with the same ``range`` and ``start`` replaces an earlier one.
+
+    Attributes:
+        stores: the names of the stores, in the order of the program's numbers.
+        regions: all that the range had meanwhile.
+        disturbed: how many Raft messages its faults have lost or held.
+        obstacles: why the range was parked; empty if it never was.
+        replicas: the states of that moment, by region and store.
+        comparisons: of the records of the replicas, once they had caught up.
+    """
+
+    range: int
+    start: int
+    program: str
+    stores: list[str]
+    outcome: ProgramOutcome = "unfinished"
+    steps: list[TakenStep] = []
+    regions: set[int] = set()
+    disturbed: int = 0
+    obstacles: list[str] = []
+    replicas: dict[int, dict[str, ReplicaState | str]] = {}
+    comparisons: list[Comparison] = []
+
+
+class StormRecord(NamedTuple):
+    """The programs in the order of their starts. ``failure`` says why some may be missing."""
+
+    programs: list[RangeProgram]
+    failure: str
+
+    def leading_to(self, regions: Collection[int], time: int) -> list[RangeProgram]:
+        """Return the last programs that the ranges of these regions began up to a time, the latest first."""
+        ranges = {each.range for each in self.programs if each.regions.intersection(regions)}
+        return [each for each in reversed(self.programs) if each.range in ranges and each.start <= time][:_LAST]
+
+
+def read_storm(path: Path) -> StormRecord:
+    """Read the record up to its end, or up to a damaged line."""
+    decoder = msgspec.json.Decoder(RangeProgram | End)
+    programs: dict[tuple[int, int], RangeProgram] = {}
+    failure = f"{STORM_RECORD} ends before the storm did"
+    try:
+        with open_regular(path) as file:
+            lines = (line.removeprefix(b"\xef\xbb\xbf").strip() for line in file)
+            for entry in map(decoder.decode, filter(None, lines)):
+                if isinstance(entry, End):
+                    failure = entry.failure
+                    break
+                programs[entry.start, entry.range] = entry
+    except OSError as error:
+        failure = f"{STORM_RECORD} cannot be read: {error.strerror}"
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+        failure = f"{STORM_RECORD} is damaged: {printable(str(error))}"
+    return StormRecord([programs[key] for key in sorted(programs)], failure)

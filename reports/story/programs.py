@@ -1,0 +1,35 @@
+"""Adds to a story what the storm did to the range of its region."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from quorumquake.harness.core.op import STORM
+from quorumquake.harness.core.text import instant, printable
+from quorumquake.harness.history.storm_record import RangeProgram, StormRecord
+from quorumquake.reports.story.model import Step, Story, StoryFault
+
+_TEXT: Final = 1_000  # characters
+
+
+def add_programs(story: Story, record: StormRecord, regions: Collection[int], time: int) -> None:
+    """Add the last programs before a time, and the steps of the latest one."""
+    programs = record.leading_to(regions, time)
+    if not programs:
+        return
+    story.touching = [*map(_as_fault, programs), *story.touching]
+    story.coinciding = [each for each in story.coinciding if each.kind != STORM]
+    where = f"range {programs[0].range}"
+    steps = [
+        Step(each.time, STORM, printable(each.text), where, printable(each.failure))
+        for each in programs[0].steps
+        if each.time <= time
+    ]
+    story.steps = sorted([*story.steps, *steps], key=lambda step: step.time)
+
+
+def _as_fault(each: RangeProgram) -> StoryFault:
+    stores = ", ".join(f"{number} is {name}" for number, name in enumerate(each.stores, start=1))
+    sentence = f"Range {each.range} ran '{each.program}' from {instant(each.start)} on, where {stores}."
+    return StoryFault(STORM, printable(sentence, _TEXT))

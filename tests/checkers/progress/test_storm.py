@@ -1,0 +1,68 @@
+"""The verdict on the record of a storm."""
+
+import pytest
+
+from quorumquake.checkers.progress.storm import StormChecker
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
+from quorumquake.harness.core.probes import ReplicaRecords
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
+from tests.support.storm_model import MissedMergeSticks, Regions
+
+SETTLED = {"regions": 2, "unsettled": []}
+
+
+@pytest.fixture
+def folder(tmp_path):
+    return RunFolder(tmp_path)
+
+
+def verdict(folder, settle=SETTLED):
+    ops = [Op(0, 0, NEMESIS, INFO, SETTLE, value) for value in ({}, settle)]
+    return StormChecker(folder).check(History.from_ops(ops, PlainEncoder()), CheckContext())
+
+
+@pytest.mark.parametrize(("settle", "valid"), [(SETTLED, True), ({}, "unknown"), ({"unsettled": ["kv2"]}, "unknown")])
+def test_a_parked_range_passes_only_if_the_final_probes_saw_it_heal(folder, settle, valid):
+    MissedMergeSticks().blow(folder.storm, "split b; lose a to 2; merge a b", seconds=20)
+    found = verdict(folder, settle)
+    assert (found.valid, found.details["outcomes"]["parked"]) == (valid, 1)
+
+
+@pytest.mark.parametrize(("applied", "collects", "valid"), [(9, False, False), (8, False, True), (9, True, True)])
+def test_replicas_must_agree_at_the_same_index_and_safe_point(folder, applied, collects, valid):
+    class Forgets(Regions):
+        async def records(self, _route, store, *_):
+            self.ground.safe_point += collects
+            return ReplicaRecords((applied, 9), {}) if store == "kv2" else await super().records()
+
+    Forgets().blow(folder.storm, "write a", seconds=1)
+    assert verdict(folder).valid is valid
+
+
+@pytest.mark.parametrize(("cut", "words"), [(b"\n", "ends before"), (b'"outcome"', "is damaged")])
+def test_a_record_that_is_cut_short_is_unknown(folder, cut, words):
+    Regions().blow(folder.storm, seconds=5)
+    folder.storm.write_bytes(folder.storm.read_bytes().rpartition(cut)[0])
+    found = verdict(folder)
+    assert found.valid == "unknown"
+    assert words in found.note
+
+
+@pytest.mark.parametrize(("program", "words"), [("idle", "no range healed"), ("lead a 4", "no step")])
+def test_a_storm_that_did_nothing_is_unknown(folder, program, words):
+    Regions().blow(folder.storm, program, seconds=2)
+    assert words in verdict(folder).note
+
+
+def test_a_merge_counts_once_however_many_stores_log_it(folder):
+    Regions().blow(folder.storm, seconds=5)
+    folder.logs.mkdir()
+    for peer in (1, 2):
+        (folder.logs / f"kv{peer}.log").write_text(
+            f'["execute CommitMerge"] [index=7] [peer_id={peer}] [region_id=4]\n'
+            f'["peer destroy itself"] [peer_id={peer}] [region_id=5]\n'
+        )
+    assert verdict(folder).details["measured"].endswith("1 merge, 0 more rolled back, 2 replicas destroyed")
