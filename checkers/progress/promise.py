@@ -51,6 +51,8 @@ class Circumstances:
 
     def doubt_of_replicas(self, attempt: Attempt) -> str:
         """Return why the replicas' states cast doubt on the probes' view of the region; empty if they confirm it."""
+        if attempt.has_vanished:
+            return ""
         states = _states_of(attempt)
         if not any(len(states.keys() & each) for each in self._majorities(attempt)):
             return "no replica of the majority revealed its state"

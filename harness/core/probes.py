@@ -73,6 +73,7 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
         replicas: once the bound has passed, each store's replica, or why there is none. Earlier attempts have
             only the leader's state, and only while its disk hangs.
         failures: of a library, when its last failed operations on the key began.
+        has_vanished: after the bound, PD has just named the region's stores, and each says that it has no replica.
     """
 
     kind: Kind
@@ -88,6 +89,7 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
     epoch: tuple[int, int] | None = None
     replicas: dict[str, ReplicaState | str] | None = None
     failures: tuple[int, ...] = ()
+    has_vanished: bool = False
 
     @property
     def subject(self) -> Subject:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import zlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -162,7 +162,15 @@ class Prober:
             return attempts
         states = await self.replicas(route)
         replicas = {store: each.error if isinstance(each, Answer) else each for store, each in states.items()}
-        return [replace(each, replicas=replicas) if each.subject in overdue else each for each in attempts]
+        evidence = {"replicas": replicas, "has_vanished": await self._has_vanished(route, states.values())}
+        return [replace(each, **evidence) if each.subject in overdue else each for each in attempts]
+
+    async def _has_vanished(self, route: Route, states: Iterable[ReplicaState | Answer]) -> bool:
+        """Return whether no store has a region that PD still lists. Our last routes may be from before its merge."""
+        if not all(isinstance(each, Answer) and each.outcome == "not-leader" for each in states):
+            return False
+        routes = await self.probes.routes(self._pd)
+        return not isinstance(routes, str) and route in routes
 
     async def _probe_with_leader_state(self, route: Route, probe_region: ProbeRegion) -> list[Attempt]:
         """Add the leader's state to each failure, because the bound starts only when that leader falls silent."""

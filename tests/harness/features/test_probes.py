@@ -196,3 +196,19 @@ def test_a_sound_cluster_never_stalls(seed, nemesis, limit):
     verdicts, _, _ = probed(seed=seed, nemesis=nemesis, time_limit=limit, change_feed=True)
     assert verdicts["progress"].valid is verdicts["settling"].valid is True
     assert not [each for each in verdicts.values() if each.valid is False]
+
+
+@pytest.mark.parametrize(("pd_confirms", "valid"), [(True, False), (False, "unknown")])
+def test_a_region_without_any_replica_has_stalled_only_if_pd_still_lists_it(monkeypatch, pd_confirms, valid):
+    right_routes, has_failed = SimProbes.routes, []
+
+    async def gone(*_):
+        has_failed.append(True)
+        return Answer("not-leader", "no such replica")
+
+    async def routes(*arguments):
+        return "no answer" if has_failed and not pd_confirms else await right_routes(*arguments)
+
+    for name, method in {"write": gone, "replica": gone, "routes": routes}.items():
+        monkeypatch.setattr(SimProbes, name, method)
+    assert probed()[0]["progress"].valid == valid
