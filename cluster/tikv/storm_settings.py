@@ -17,7 +17,9 @@ _SETTINGS: Final[dict[str, Any]] = {
     "raftstore.pd-heartbeat-tick-interval": "2s",
     "raftstore.pd-store-heartbeat-tick-interval": "2s",
     "raftstore.raft-log-gc-tick-interval": "1s",
-    "raftstore.raft-log-gc-threshold": 5,
+    # A leader refuses a merge while a follower lacks a truncation, so only the limit of the count causes one.
+    "raftstore.raft-log-gc-threshold": 50,
+    "raftstore.raft-log-reserve-max-ticks": 60,
     "raftstore.raft-log-gc-count-limit": 12,
     "raftstore.merge-max-log-gap": 8,
     "server.raft-client-max-backoff": "500ms",

@@ -25,15 +25,17 @@ _PLOTS: Final = by_weight({
     "split BORDER; FAULT; remove PARTS VICTIM; CHANGE; reconnect; voter abc VICTIM; deliver; MERGE": 3,
     # A merge is rolled back. In the second plot, the victim leaves before it learns of that.
     "split BORDER; FAULT; ROLLBACK; CHANGE": 2,
-    "split BORDER; lose SOURCE to VICTIM rollback-merge; ROLLBACK; remove SOURCE VICTIM; wait; reconnect; "
+    "split BORDER; lose SOURCE to VICTIM rollback-merge; ROLLBACK; wait; remove SOURCE VICTIM; wait; reconnect; "
     "voter SOURCE VICTIM": 1,
     # A replica is removed before it has data, while another one still knows its predecessor.
-    "lose abc at OTHER; move abc VICTIM SPARE; ACTION abc to VICTIM snapshot; learner abc VICTIM; remove abc VICTIM; "
-    "wait; reconnect; lose abc at 1; lose abc at SPARE; wait": 1,
+    "lose abc at OTHER; voter abc SPARE; remove abc VICTIM; hold abc from VICTIM; learner abc VICTIM; "
+    "remove abc VICTIM; deliver; wait; reconnect; lose abc at 1; lose abc at SPARE; wait": 1,
     # A snapshot is late, while the log or the region moves on.
     "split BORDER; ACTION PARTS to SPARE LATE; learner abc SPARE; CHANGE; truncate SOURCE; deliver; CHANGE": 1,
     "lose abc to SPARE other; learner abc SPARE" + "; truncate a" * 6: 1,
-    "split BORDER; lose SOURCE to SPARE snapshot; move abc OTHER SPARE; reconnect; FAULT; write SOURCE; MERGE": 1,
+    # One follower gets a snapshot that is ahead of the victim's log, just before a merge. That needs five replicas.
+    "split BORDER; lose SOURCE at OTHER; truncate SOURCE; write SOURCE; lose SOURCE to VICTIM append; write SOURCE; "
+    "reconnect; lose SOURCE to VICTIM append; wait; MERGE": 1,
     # The leader is deposed with entries that no other replica has.
     "split BORDER; ACTION SOURCE at 1; write SOURCE; CHANGE; wait; truncate SOURCE; reconnect; MERGE": 1,
     "split b; split c; idle; FAULT; MERGES; CHANGE": 1,

@@ -18,7 +18,7 @@ from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import observed
 from quorumquake.harness.core.interfaces import Generator, Workload
-from quorumquake.harness.core.op import COLLECT, NEMESIS, Op
+from quorumquake.harness.core.op import COLLECT, NEMESIS, STORM, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
@@ -83,7 +83,7 @@ class Deep(Feature):
         if RAW_KEYS in traits.needs:
             options["value-size"] = MIXED
         cluster = cluster_in(given)
-        if cluster.kind == "docker" and "concurrency" not in given and workload not in _LIMIT_LATENCY:
+        if cluster.kind == "docker" and "concurrency" not in given and workload not in (*_LIMIT_LATENCY, STORM):
             options["rate"] = AUTO
         if cluster.new_servers and not given.get("topology"):  # a topology decides on its spare store itself
             options["kv"] = _replicas_in(given) + 1  # a spare store, so that replicas can move

@@ -32,7 +32,6 @@ from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, S
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.storm_record import RangeProgram
 from quorumquake.nemesis.client import Performed, carry_out
-from quorumquake.nemesis.effects import Dead
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.storm.ground import Ground
@@ -156,7 +155,8 @@ class StormRanges(Feature):
     def tick(self, recorded_until: int) -> None:
         assert self.run.nemesis is not None
         self._faults.held = bool(self._ground.parked)
-        if any(isinstance(effect, Dead) for fault in self.run.nemesis.in_force() for effect in fault.effects):
+        effects = (effect for fault in self.run.nemesis.in_force() for effect in fault.effects)
+        if any("dead" in effect.holds_down.values() for effect in effects):
             self._ground.last_death = self._ground.clock.now()
 
     async def _blow(self) -> Performed:
