@@ -57,7 +57,7 @@ class Scene:
 
     def __init__(self, history: History, results: Results, story: Story | None) -> None:
         self._history = history
-        self._named_groups = {step.where for step in story.steps} if story else set()
+        self._named_groups = {f"region {each}" for each in story.regions} if story else set()
         self.timed = bool(history.time[-1] > history.time[0])
         first = int(history.time[0])
         self.origin = first - first % SECOND if self.timed and (first > _DAY or begin_of_epoch(history)) else 0

@@ -62,9 +62,10 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
     try:
         place = _fill(story, anomaly, folder, results, history)
         named = Place(named_region(story.crash.panic if story.crash else anomaly.explanation))
+        story.regions = sorted((place or named).regions)
         add_cause(story, anomaly, place or named, results.broken_rules())
         if folder and folder.storm.exists():
-            add_programs(story, read_storm(folder.storm), (place or named).regions, anomaly.end_ns or 0)
+            add_programs(story, read_storm(folder.storm), anomaly.end_ns or 0)
     except Exception as error:  # noqa: BLE001 (the verdict and its proof stand without the story)
         story.missing.append(f"The story is incomplete: {type(error).__name__}: {printable(str(error))}.")
     return story

@@ -129,6 +129,7 @@ class Story(msgspec.Struct):
         store: the store that answered the wrong read; empty if the trace does not say.
         cause: sentences that name a broken rule as the likely cause; empty if none is near.
         breach: the case of that rule.
+        regions: those in which it happened, as far as the evidence says.
     """
 
     anomaly: int
@@ -147,6 +148,7 @@ class Story(msgspec.Struct):
     store: str = ""
     cause: str = ""
     breach: Breach | None = None
+    regions: list[int] = []
 
     @property
     def has_evidence(self) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from typing import Final
 
 from quorumquake.harness.core.op import STORM
@@ -13,9 +12,9 @@ from quorumquake.reports.story.model import Step, Story, StoryFault
 _TEXT: Final = 1_000  # characters
 
 
-def add_programs(story: Story, record: StormRecord, regions: Collection[int], time: int) -> None:
+def add_programs(story: Story, record: StormRecord, time: int) -> None:
     """Add the last programs before a time, and the steps of the latest one."""
-    programs = record.leading_to(regions, time)
+    programs = record.leading_to(story.regions, time)
     if not programs:
         return
     story.touching = [*map(_as_fault, programs), *story.touching]

@@ -72,7 +72,8 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         options |= {"record-messages": True, "broken-rules": "fail"}
     scenarios = VariantScenarios(spec, options)
 
-    suspicion = _suspicion_in(source, results, history_of(check_of(spec), source), anomaly)
+    history = history_of(check_of(spec), source)
+    suspicion = _suspicion_in(source, results, history, anomaly)
     kinds = scenarios.possible_kinds(suspicion)
     if lacking := [kind for kind in suspicion if kind in FAULTS and kind not in kinds]:
         say(f"the new clusters cannot have these faults of the run: {listed(lacking)}")
@@ -89,7 +90,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         repeats.run_variant,
         lambda: deadline - time.monotonic(),
         length_s,
-        programs=_programs_before(anomaly, source),
+        programs=_programs_before(source, results, history, anomaly) if source.storm.exists() else (),
     )
     try:
         ended = _search_to_end(search)
@@ -140,9 +141,11 @@ def _suspicion_in(folder: RunFolder, results: Results, history: History, anomaly
     return suspicion_of(results.anomalies()[story.anomaly], faults_of(history), [each.kind for each in story.touching])
 
 
-def _programs_before(anomaly: Anomaly, folder: RunFolder) -> list[str]:
-    """Return the last programs that a storm ran on the region of an anomaly; none for other runs."""
-    found = read_storm(folder.storm).leading_to(named_region(anomaly.explanation), anomaly.end_ns or 0)
+def _programs_before(folder: RunFolder, results: Results, history: History, anomaly: Anomaly) -> list[str]:
+    """Return the last programs that a storm ran on the region of an anomaly."""
+    story = build_story(folder, results, history)  # a run that has only broken a rule has none
+    regions = named_region(anomaly.explanation) or (story.regions if story else [])
+    found = read_storm(folder.storm).leading_to(regions, anomaly.end_ns or 0)
     return list(dict.fromkeys(each.program for each in found))
 
 
