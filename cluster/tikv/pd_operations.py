@@ -12,7 +12,7 @@ from quorumquake.cluster.api import BEGINS_THERE, Evidence
 from quorumquake.cluster.api.raft import RegionMembers
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo, until
 from quorumquake.cluster.tikv.readiness import spread_leaders
-from quorumquake.cluster.tikv.shared_question import SharedQuestion
+from quorumquake.harness.system.shared_question import SharedQuestion
 
 OPERATION_S: Final = 10.0  # the longest that PD may take for one operation
 TAKE_OVER_S: Final = 2.0  # for a store to take the leadership of a region over; then another one is asked

@@ -10,9 +10,9 @@ from typing import Final
 from quorumquake.cluster.api.probes import Answer, Probes, Route
 from quorumquake.cluster.api.raft import RaftMessages
 from quorumquake.cluster.api.region_orders import RegionOrders
-from quorumquake.cluster.tikv.shared_question import SharedQuestion
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.history.storm_record import RangeProgram
+from quorumquake.harness.system.shared_question import SharedQuestion
 
 _LOOK_S: Final = 0.1  # between two questions for the regions
 _WRITE_S: Final = 1.0

@@ -15,8 +15,6 @@ from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS, RaftMessages
 from quorumquake.cluster.api.region_orders import RegionOrders
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, has_capabilities
-from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError, describe
@@ -70,11 +68,13 @@ class StormRanges(Feature):
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
         if workload != STORM or not cluster_in(given).new_servers:
             return {}
+        from quorumquake.cluster.hosts.threads import why_no_slow_threads  # noqa: PLC0415 (a check needs no host)
+
         ranges = min(_RANGES_PER_CORE * (os.cpu_count() or 1), _MOST_RANGES)
         servers = {} if given.get("topology") else {"pd": 1, "kv": (given.get("replicas") or USUAL_REPLICAS) + 1}
         return servers | {
             "workload-opt": {"ranges": ranges},
-            "nemesis": ("kill", "slow-threads") if has_capabilities(CAP_SYS_PTRACE) else ("kill",),
+            "nemesis": ("kill",) if why_no_slow_threads() else ("kill", "slow-threads"),
             "record-messages": True,
             "tick-ms": QUICK_TICK_MS,
             "time-limit": 180.0,
@@ -85,15 +85,21 @@ class StormRanges(Feature):
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
         assert spec.docker is not None
-        if spec.upgrade_to or spec.zones or not spec.record_messages:
+        if len(spec.releases) > 1 or spec.zones or not spec.record_messages:
             raise UsageError("a storm needs --record-messages, and works with neither --upgrade-to nor --zones")
         if others := [name for name in spec.nemesis if name not in _NEMESES]:
             raise UsageError(f"a storm does not work with the nemesis {others[0]}: use some of {', '.join(_NEMESES)}")
-        if not USUAL_REPLICAS <= replicas_of(spec.docker) < spec.docker.kv:
+        if not USUAL_REPLICAS <= self._replicas() < spec.docker.kv:
             raise UsageError("a storm needs at least three replicas and a spare store, such as --replicas 3 --kv 4")
         for step in cast("Storm", workload).program or ():
             if (store := max(step.stores, default=0)) > spec.docker.kv:
                 raise UsageError(f"the step '{step.text}' needs {store} stores: add --kv {store}")
+
+    def _replicas(self) -> int:
+        from quorumquake.cluster.tikv.layout import replicas_of  # noqa: PLC0415 (a check needs no cluster)
+
+        assert self.spec.docker is not None
+        return replicas_of(self.spec.docker)
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
         if self.spec.faults is not None:
@@ -119,7 +125,6 @@ class StormRanges(Feature):
 
     def background_task(self, clock: Clock, origin_ns: int) -> None:
         cluster = self.run.cluster
-        assert self.spec.docker is not None
         self._timers = facilities_of(cluster).timers()
         self._ground = Ground(
             probes=self._probes,
@@ -128,7 +133,7 @@ class StormRanges(Feature):
             clock=clock,
             record=self._record,
             stores=Topology.of(cluster.nodes, (), ()).stores,
-            replicas=replicas_of(self.spec.docker),
+            replicas=self._replicas(),
             election_s=self._timers.election_ms / 1000,
             resting=self._workload.resting,
         )

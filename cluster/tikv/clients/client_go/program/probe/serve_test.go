@@ -156,11 +156,12 @@ func TestRoutesEndWithTheKeyspaceAndKnowJointConsensus(t *testing.T) {
 	middle, end := ours.border(ours.full([]byte{9})), ours.border(ours.fullEnd(nil))
 	b := start(t, script{"ScanRegions": &pdpb.ScanRegionsResponse{Regions: []*pdpb.Region{
 		{Region: &metapb.Region{Id: 6, EndKey: middle, Peers: peers[:2]}, Leader: peers[0]},
-		{Region: &metapb.Region{Id: 7, StartKey: middle, EndKey: end, Peers: peers}},
+		{Region: &metapb.Region{Id: 7, StartKey: middle, EndKey: end, Peers: peers}, PendingPeers: peers[3:]},
 		{Region: &metapb.Region{Id: 8, StartKey: end}},
 	}}}, false)
 	tikvtest.ExpectText(t, b.ask(request{Op: "routes"}).Regions,
-		"[{6 [] [9] [0 0] 1 map[1:11 2:12] [[1]]} {7 [9] [] [0 0] 0 map[1:11 2:12 3:13 4:14] [[1 3] [1 4]]}]")
+		"[{6 [] [9] [0 0] 1 map[1:11 2:12] [[1]] false} "+
+			"{7 [9] [] [0 0] 0 map[1:11 2:12 3:13 4:14] [[1 3] [1 4]] true}]")
 }
 
 func TestTheOldestOfManyLocksIsFound(t *testing.T) {

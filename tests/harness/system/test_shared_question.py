@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from quorumquake.cluster.tikv.shared_question import SharedQuestion
 from quorumquake.harness.core.virtual_time import VirtualLoop
+from quorumquake.harness.system.shared_question import SharedQuestion
 
 
 def answers(*callers, fails_at=None):
