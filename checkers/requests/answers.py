@@ -81,7 +81,7 @@ def _passed_newer(history: History, place: int, sent: Sent, key: str) -> Iterato
 
 
 def _acknowledged(history: History, place: int, sent: Sent, key: str) -> list[Version]:
-    """Return the versions whose clients were told of them before a read, unless the read passes their locks."""
+    """Return the versions that were acknowledged before a read, unless the read passes their locks."""
     told = {start_of(each.request) for _, each in history.exchanges[:place] if each.told}
     passed = sent.request.get("context", {}).get("resolved_locks", ())
     return [each for each in history.versions(key) if each.start in told and each.start not in passed]

@@ -120,7 +120,7 @@ class _Stalls:
 
 
 class _LogarithmicStalls(_Stalls):
-    """Has as many stalls of about 1 ms as of about 1 s, because nobody knows how wide a race is."""
+    """Has as many stalls of about 1 ms as of about 1 s, because the window of a race is unknown."""
 
     def _draw_s(self) -> float:
         return _SHORTEST_S * (self._longest_s / _SHORTEST_S) ** random.random()

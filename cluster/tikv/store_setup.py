@@ -161,7 +161,8 @@ class StoreSetup:
             has_outages=self._needs.outages,
         )
         if self._needs.storm:
-            drawn = {key: each for key, each in drawn.items() if key not in self._additions[_FOR_STORM]}
+            fixed = storm_settings(self._chosen, self._needs.seed)
+            drawn = {key: each for key, each in drawn.items() if key not in fixed}
         if self._options.topology:
             drawn = {key: each for key, each in drawn.items() if not is_pool(key) or each >= FEWEST_THREADS}
         return as_lines({key: each for key, each in drawn.items() if can_vary(self.version, key)})

@@ -104,7 +104,7 @@ class Visit:
             raise Abandoned("the program was aborted")
         turns.latest.append(self._program)
         if changed := {name: value for name, value in self._settings.items() if turns.settings.get(name) != value}:
-            known, turns.settings = turns.settings, {}  # after a failure, nobody knows what the stores have
+            known, turns.settings = turns.settings, {}  # after a failure, the stores' settings are unknown
             await self._send(Ask("set", changed))
             turns.settings = known | changed
         request = {
