@@ -11,14 +11,14 @@ from typing import Any, ClassVar, Final, cast
 
 from quorumquake.cluster.api import SET_FAILPOINTS, Evidence, Faults
 from quorumquake.cluster.api.faults import Failpoint, Failpoints
-from quorumquake.harness.config.option_types import NAMES, whole_number
+from quorumquake.harness.config.option_types import NAMES, choice, whole_number
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Effect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.store_fault import StoreFault
+from quorumquake.nemesis.store_fault import StoreFault, require_single_hold
 from quorumquake.nemesis.targets import FaultParams
 
 # Requests pass these all the time.
@@ -121,8 +121,16 @@ class FailpointDelay(_AtFailpoints):
     kind = "failpoint-delay"
     wording = ("delay at failpoints", "delays at failpoints")
     aims_at = (("stores", 3), ("region-leader", 1), ("minority", 1))
-    parameters = (*_AtFailpoints.parameters, Parameter("sleep_ms", whole_number(1, 2_000), SLEEP_MS[1]))
+    parameters = (
+        *_AtFailpoints.parameters,
+        Parameter("sleep_ms", whole_number(1, 2_000), SLEEP_MS[1]),
+        Parameter("stalls", choice("some", "hold")),
+    )
     allowed = (*BUSY, *RARE, *POSTPONING)
+
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's values."""
+        return require_single_hold(super().complete(given, topology))
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the target stores, the failpoints to delay, and the length of a sleep.
@@ -136,10 +144,10 @@ class FailpointDelay(_AtFailpoints):
         """Return the effect that makes the plan's failpoints sleep, or postpone their work.
 
         A failpoint that requests reach all the time sleeps only on a share of its hits: the longer the sleep, the
-        fewer.
+        fewer. In a hold, each hit sleeps. The action ``pause`` would never end in a store that is shutting down.
         """
         ms = plan["sleep_ms"]
-        percent = min(100, max(1, 100 * MEAN_SLEEP_MS // ms))
+        percent = 100 if plan.get("stalls") == "hold" else min(100, max(1, 100 * MEAN_SLEEP_MS // ms))
         sleeps = {name: Failpoint(name, "sleep", percent if name in BUSY else 100, ms) for name in (*BUSY, *RARE)}
         points = [sleeps.get(name) or Failpoint(name, "return") for name in plan["points"]]
         return self.arm(plan, situation, points)

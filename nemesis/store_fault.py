@@ -36,3 +36,10 @@ class StoreFault(LastingFault):
         if not (targets := [node for node in running if node in situation.topology.stores]):
             raise NotApplicable("every store is down already")
         return targets
+
+
+def require_single_hold(plan: FaultParams) -> FaultParams:
+    """Return the plan. Raise a UsageError if it holds the threads of several stores."""
+    if plan.get("stalls") == "hold" and len(plan["nodes"]) > 1:
+        raise UsageError("a hold stops the threads of one store at a time: name only one")
+    return plan

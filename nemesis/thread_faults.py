@@ -8,12 +8,12 @@ from typing import Any, Final, cast
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.cluster.api.inside_stores import SLOW_THREADS, Threads
 from quorumquake.harness.config.option_types import NAMES, choice, whole_number
-from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.errors import require_names
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Effect, Harm, NodeEffect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.store_fault import StoreFault
+from quorumquake.nemesis.store_fault import StoreFault, require_single_hold
 from quorumquake.nemesis.targets import FaultParams
 
 # How the names of the threads begin. Each request passes some of the first group.
@@ -94,10 +94,8 @@ class SlowThreads(StoreFault):
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's values. Without ``pools``, it has all."""
-        plan = super().complete(given, topology)
+        plan = require_single_hold(super().complete(given, topology))
         require_names("pool of threads", plan.get("pools", ()), POOLS)
-        if plan.get("stalls") == "hold" and len(plan["nodes"]) > 1:
-            raise UsageError("a hold stops the threads of one store at a time: name only one")
         return {**plan, "pools": list(plan.get("pools") or POOLS)}
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:

@@ -11,6 +11,7 @@ from quorumquake.harness.core.rng import Streams
 _POOLS: Final = ("raftstore.store-pool-size", "raftstore.apply-pool-size")
 _THREADS: Final = (2, 2, 2, 1)  # the source and the target of a merge can race only on different threads
 _SETTINGS: Final[dict[str, Any]] = {
+    "raftstore.store-io-pool-size": 1,  # without this thread, nothing could hold the log alone
     "raftstore.merge-check-tick-interval": "300ms",
     "raftstore.region-worker-tick-interval": "100ms",
     "raftstore.snap-mgr-gc-tick-interval": "5s",

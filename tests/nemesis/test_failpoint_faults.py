@@ -60,3 +60,12 @@ def test_other_clusters_are_refused_before_any_connection(cluster):
 def test_the_page_lists_every_point():
     page = (Path(__file__).parents[2] / "docs/reference/failpoints.md").read_text()
     assert [name for name in (*BUSY, *RARE, *POSTPONING) if f"`{name}`" not in page] == []
+
+
+def test_a_hold_stops_each_thread_at_a_busy_point_but_only_in_one_store():
+    fault, hold = FailpointDelay(), {"points": ["on_handle_apply"], "sleep_ms": 1000, "stalls": "hold"}
+    plan = fault.complete({"on": "kv1", **hold}, TOPOLOGY)
+    (armed,) = fault.resolve(plan, Situation(CombinedFaults(), TOPOLOGY, ())).effects
+    assert [(each.percent, each.sleep_ms) for each in armed.points] == [(100, 1000)]
+    with pytest.raises(UsageError, match="one store at a time"):
+        fault.complete({"on": "stores", **hold}, TOPOLOGY)
