@@ -239,6 +239,9 @@ class Feature:
         """Return the operations of a phase. A later feature wraps what the earlier ones have returned."""
         return generator
 
+    async def judge_start(self, clock: Clock, record: Callable[[Op], Op]) -> None:
+        """Record operations on a cluster whose regions did not get ready. No phase follows; ``join`` is ignored."""
+
     def during_run(self) -> contextlib.AbstractAsyncContextManager[None]:
         """Return a context that the run enters when the cluster serves, and leaves after the last operation."""
         return contextlib.nullcontext()

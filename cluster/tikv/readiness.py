@@ -13,7 +13,7 @@ from quorumquake.cluster.hosts.host import Order, ServerProfile
 from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, until
-from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.errors import EnvironmentFailure, RegionsNotReady
 from quorumquake.harness.history.server_exits import FAILPOINT_PANIC_LINE
 
 READY_S: Final = 120.0
@@ -75,8 +75,22 @@ async def wait_until_ready(api: PdApi, stores: int, check_alive: Callable[[], Aw
                 await _require_space(api, stores, regions)
         if time.monotonic() > deadline:
             reason = missing or "its regions keep changing"
-            raise EnvironmentFailure(f"the cluster was not ready within {READY_S:g} s: {reason}")
+            raise await _failure(api, f"the cluster was not ready within {READY_S:g} s: {reason}")
         await asyncio.sleep(_PAUSE_S)
+
+
+async def _failure(api: PdApi, text: str) -> EnvironmentFailure:
+    """Return ``RegionsNotReady`` if each replica's store and its leader's store are both up to date in some region.
+
+    Otherwise a firewall, a setting or a full disk could explain why a replica does not catch up.
+    """
+    with contextlib.suppress(PdError):
+        regions = await api.regions()
+        working = [set(each.voters) - set(each.lagging) for each in regions if each.leader]
+        pairs = {(each.leader or store, store) for each in regions for store in each.stores}
+        if pairs and all(any(each.issuperset(pair) for each in working) for pair in pairs):
+            return EnvironmentFailure(text) if await api.full_disks() else RegionsNotReady(text)
+    return EnvironmentFailure(text)
 
 
 async def _require_space(api: PdApi, stores: int, regions: Sequence[PdRegion]) -> None:
@@ -126,7 +140,7 @@ async def split_at(api: PdApi, keys: Sequence[bytes]) -> None:
     missing = await until(split_missing, lambda count: not count, SPLIT_S)
     if missing != 0:
         where = "PD does not answer" if missing is None else f"{missing} keys are left"
-        raise EnvironmentFailure(f"the cluster's regions could not be split within {SPLIT_S:g} s: {where}")
+        raise await _failure(api, f"the cluster's regions could not be split within {SPLIT_S:g} s: {where}")
 
 
 async def spread_leaders(api: PdApi, keys: Sequence[bytes]) -> None:

@@ -61,6 +61,10 @@ class EnvironmentFailure(QuorumquakeError):
     code = ExitCode.ENVIRONMENT
 
 
+class RegionsNotReady(EnvironmentFailure):
+    """All servers of a starting cluster work, but some regions do not get ready. That can be a bug of TiKV."""
+
+
 def _without_passwords(text: str) -> str:
     """Hide the passwords of URLs. A message may quote one that was given in the wrong place."""
     text = re.sub(r"((?:pass(?:word|wd)?|pwd|secret|token)=)[^&\s]+", r"\1***", text, flags=re.IGNORECASE)

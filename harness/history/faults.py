@@ -216,7 +216,7 @@ def _remove(fault: InjectedFault, invocation: Op, op: Op, measured: Any, verifie
 
 def _are_foreign(ops: Sequence[Op]) -> bool:
     """Whether the nemesis of another tool may have recorded these operations."""
-    return bool(ops) and not any(map(_has_id, ops))
+    return any(op.f not in REQUESTS for op in ops) and not any(map(_has_id, ops))
 
 
 def _has_id(op: Op) -> bool:

@@ -21,7 +21,7 @@ from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.cluster.tikv.releases import require_modes
 from quorumquake.harness.check.one_history import required_modes
 from quorumquake.harness.check.stored_run import write_spec
-from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
+from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, RegionsNotReady, UsageError
 from quorumquake.harness.core.interfaces import Client, Inspects, Watcher
 from quorumquake.harness.core.interpreter import interpret
 from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
@@ -223,7 +223,13 @@ class LiveRun:
         await asyncio.to_thread(
             prepare_library, self._spec.client, partial(asyncio.get_running_loop().call_soon_threadsafe, step)
         )
-        await self._cluster.start(splits, step)
+        try:
+            await self._cluster.start(splits, step)
+        except RegionsNotReady:
+            clock, _ = self._start_clock()
+            for feature in self._run.features.each:
+                await feature.judge_start(clock, self.recorder.record)
+            raise
         if self._spec.uses_library:
             require_modes(self._cluster.describe(), required_modes(self._run.features, self._workload))
         step("starting the client processes")

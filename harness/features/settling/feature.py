@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from functools import partial
 
 import msgspec
@@ -65,8 +65,21 @@ class Settling(Feature):
     # The run.
 
     def join(self) -> bool:
-        if not (_watches(self.spec) or self.settings.settles or needs_setup(self.spec.nemesis, Setup.SETTLING)):
-            return False
+        is_wanted = _watches(self.spec) or self.settings.settles or needs_setup(self.spec.nemesis, Setup.SETTLING)
+        return is_wanted and self._prepare()
+
+    async def judge_start(self, clock: Clock, record: Callable[[Op], Op]) -> None:
+        if not self._creates_cluster or not self._prepare():
+            return
+        self.run.watcher.step("probing the regions, which did not get ready")
+        async with self.during_run():
+            if self._probes is not None:
+                self._prober = Prober(self._probes, self._record, clock, self._conditions, self._prefix)
+                invoked = record(Op(-1, clock.now(), NEMESIS, INFO, SETTLE, {}))
+                record((await self._settle(invoked)).replace(time=clock.now()))
+
+    def _prepare(self) -> bool:
+        """Return whether probes are possible."""
         if not self.spec.simulated:
             from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415 (a check loads no client)
 

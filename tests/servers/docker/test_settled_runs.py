@@ -4,6 +4,9 @@ import json
 
 import pytest
 
+from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.cli import invoke
+from quorumquake.harness.core.errors import ExitCode, RegionsNotReady
 from tests.support.docker.shell import SMALL, SMALLEST
 
 pytestmark = pytest.mark.long
@@ -37,3 +40,24 @@ def test_a_replaced_member_of_pd_joins_again_while_the_probes_go_on(shell):
     assert '"member":"new"' in folder.history.read_text(), output
     last = [each for each in map(json.loads, folder.probes.read_text().splitlines()) if each["type"] == "sweep"][-1]
     assert last["conditions"] == {}, output
+
+
+@pytest.mark.parametrize("options", [(), ("--epoch-size", "1000"), ("--deep",)])
+def test_regions_that_do_not_get_ready_are_probed_and_without_a_stall_the_failure_stays(
+    shell, monkeypatch, capsys, options
+):
+    get_ready = DockerCluster.get_ready
+
+    async def time_out(*arguments, **named):
+        await get_ready(*arguments, **named)
+        raise RegionsNotReady("1 of 9 regions lack replicas")
+
+    monkeypatch.setattr(DockerCluster, "get_ready", time_out)
+    monkeypatch.chdir(shell.folder)
+    words = ["run", "bank", "--cluster", "docker", "--client", "client-go", "--kv", "1", "--nemesis", "none"]
+    assert invoke([*words, *options, *SMALLEST, *shell.images]) == ExitCode.ENVIRONMENT
+    results = json.loads(shell.newest().results.read_text())
+    assert "unverified" not in capsys.readouterr().out  # the probes are no fault
+    assert "lack replicas" in results["failure"]
+    assert {each["checker"]: each["valid"] for each in results["verdicts"]}["progress"] is True
+    assert not shell.clusters()
