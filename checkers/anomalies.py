@@ -374,6 +374,8 @@ _OF_PROGRESS: Final = {
         "The client library kept failing to write a key, while an unchanged leader served direct requests for it."),
     "diverged-records": Description("progress, storm", "Diverged records",
         "Two replicas had applied the same Raft log, but had different records above the safe point."),
+    "serving-removed-replica": Description("storm", "Removed replica that serves",
+        "A replica served a read at a new timestamp after it was removed, or after its region was merged away."),
 }  # fmt: skip
 
 GROUPS: Final[Mapping[str, Mapping[str, Description]]] = {

@@ -15,7 +15,7 @@ from rich.text import Text
 
 from quorumquake.harness.config.epoch_sizes import LONG_S
 from quorumquake.harness.core.interfaces import Watcher
-from quorumquake.harness.core.op import EPOCH, FAIL, HEAL_ALL, INFO, INVOKE, NEMESIS, OK, READBACK, REQUESTS, Op
+from quorumquake.harness.core.op import EPOCH, FAIL, HEAL_ALL, INFO, INVOKE, NEMESIS, OK, READBACK, REQUESTS, STORM, Op
 from quorumquake.harness.core.text import count, escaped, length, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.reports.pace import PLAIN_EVERY_S, Clock, Pace, is_warning
@@ -83,6 +83,8 @@ class LiveLine(Watcher):
         """
         identity = op.value.get("id") if isinstance(op.value, dict) else None
         key = f"{op.f} {identity}"
+        if op.f == STORM:  # its faults are in force while the operation runs
+            self._faults[STORM] = int(key not in self._pending)
         if key not in self._pending:
             self._pending.add(key)
             return

@@ -12,7 +12,7 @@ from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.progress.checker import DIVERGED, add_timed, comparable, difference_in
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import SETTLE, STORM
-from quorumquake.harness.core.text import count
+from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import STORM_RECORD, RunFolder, open_regular
@@ -28,7 +28,7 @@ _FIELD: Final = re.compile(rb"\[(\w+)=(\d+)\]")
 
 
 class StormChecker:
-    """Reports replicas that differ after a program, and answers unknown if the programs have shown too little."""
+    """Reports replicas that differ, or serve after their removal. It is unknown if the programs showed too little."""
 
     name = STORM
 
@@ -45,6 +45,12 @@ class StormChecker:
         for comparison in (each for program in programs for each in program.comparisons):
             if text := difference_in(comparison):
                 add_timed(found, DIVERGED, text, comparison.time, comparison.time)
+        for each in (each for program in programs for each in program.serving):
+            text = (
+                f"the replica of region {each.region} on {printable(each.store)} served a read at a new timestamp, "
+                f"although its range had taken a write after the removal of that peer {each.peer}."
+            )
+            add_timed(found, "serving-removed-replica", text, each.time, each.time)
         details = _totals(programs) | _logged_events(self._folder)
         details[MEASURED] = _summary(details)
         return found.verdict(STORM, failure or _doubt(details, history), details=details)
@@ -59,6 +65,7 @@ def _totals(programs: Sequence[RangeProgram]) -> dict[str, Any]:
         "steps": len(steps),
         "steps_done": sum(not step.failure for step in steps),
         "disturbed": sum(each.disturbed for each in programs),
+        "removed": sum(each.removed for each in programs),
         "compared": sum(any(comparable(comparison)) for each in programs for comparison in each.comparisons),
     }
 

@@ -19,7 +19,7 @@ _FORMS: Final[dict[str, tuple[str, str]]] = {
     **dict.fromkeys(("merge", "start-merge"), (r"(?P<parts>a b|b a|b c|c b)", "a b")),
     **dict.fromkeys(("voter", "learner", "remove", "lead"), (f"{_SOME} {_STORE}", "ab 2")),
     **dict.fromkeys(("move", "swap"), (f"{_SOME} {_STORE} (?!(?P=store))(?P<other>[1-9])", "ab 2 4")),
-    **dict.fromkeys(("write", "truncate"), (_SOME, "ab")),
+    **dict.fromkeys(("write", "burst", "truncate"), (_SOME, "ab")),
     **dict.fromkeys(
         ("lose", "hold"), (f"{_SOME} (?P<way>to|from|at) {_STORE}(?P<messages>(?: .+)?)", "ab to 2 append")
     ),

@@ -69,6 +69,7 @@ class NemesisRow(NamedTuple):
         is_explored: whether ``explore`` draws it on real servers without ``--nemesis``.
         weight: how often ``explore`` draws it. Those that change leaders, lose state or disturb transactions have more.
         fits_programs: whether ``fuzz`` can have it: it needs no workload, and gives a server no reason to end itself.
+        fits_storm: whether a storm can have it: it changes no region or store, and needs no calm cluster.
         fits_raw: whether a search draws it for the raw API. Those that wait for a commit do not fit, nor do those that
             make the library repeat raw writes (docs/findings.md).
         precedes_outage: whether a search lets it act before an outage, in the same round.
@@ -87,6 +88,7 @@ class NemesisRow(NamedTuple):
     is_explored: bool = True
     weight: int = 1
     fits_programs: bool = False
+    fits_storm: bool = False
     fits_raw: bool = True
     precedes_outage: bool = False
     in_guarantees: bool = False

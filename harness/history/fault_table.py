@@ -35,23 +35,23 @@ TABLE: Final = (
             "alone": _CUT_OFF, "from-stores": _CUT_OFF, "halves": _FROM_OTHERS, "minority": _FROM_OTHERS,
             "one-way": "{nodes} {was} cut off in one direction {when}",
         }, is_grave=True),
-    ], is_core=True, weight=4, fits_programs=True, precedes_outage=True, in_guarantees=True),
+    ], fits_storm=True, is_core=True, weight=4, fits_programs=True, precedes_outage=True, in_guarantees=True),
     NemesisRow("kill", "processes are killed, and start again from their disks", [
         KindRow("kill", "process_faults", "{nodes} {was} killed {start}", is_grave=True),
-    ], is_core=True, weight=5, fits_programs=True, precedes_outage=True, in_guarantees=True),
+    ], fits_storm=True, is_core=True, weight=5, fits_programs=True, precedes_outage=True, in_guarantees=True),
     NemesisRow("stop", "processes are stopped by SIGTERM, and start again", [
         KindRow("stop", "process_faults", "{nodes} {was} stopped {when}", is_grave=True),
-    ], outage_s=40),  # a store needs 22 s to stop, and 40 s if PD has stopped before it
+    ], fits_storm=True, outage_s=40),  # a store needs 22 s to stop, and 40 s if PD has stopped before it
     NemesisRow("pause", "processes are frozen for a while", [
         KindRow("pause", "process_faults", "{nodes} {was} paused {when}", is_grave=True),
-    ], is_core=True, weight=2, fits_programs=True, in_guarantees=True),
+    ], fits_storm=True, is_core=True, weight=2, fits_programs=True, in_guarantees=True),
     NemesisRow("clock", "wall clocks jump; clocks run fast or slow by up to 2 %", [
         KindRow("clock-skew", "clock_faults", "{nodes} had a wrong wall clock {when}"),
         KindRow("clock-drift", "clock_faults", "{nodes} had a clock that ran fast or slow {when}"),
     ], in_guarantees=True, setup=(Setup.DRIFT,)),
     NemesisRow("network", "messages are lost, delayed, repeated, reordered or throttled", [
         KindRow("network", "network_faults", "{nodes} had a degraded network {when}"),
-    ]),
+    ], fits_storm=True),
     NemesisRow("pd", "PD changes its leader", [
         KindRow("pd-transfer", "admin_faults", "{nodes} gave up the leadership of PD {when}"),
     ], precedes_outage=True),
@@ -95,10 +95,10 @@ TABLE: Final = (
     ], setup=(Setup.PROXY,)),
     NemesisRow("power-loss", "processes are killed, and lose what they have not synced", [
         KindRow("power-loss", "disk_faults", "{nodes} lost power {start}", disk="loses-power"),
-    ], is_explored=False),  # it keeps finding one bug of PD (docs/findings.md)
+    ], fits_storm=True, is_explored=False),  # it keeps finding one bug of PD (docs/findings.md)
     NemesisRow("store-power-loss", "the same for the stores, but not for PD", [
         KindRow("store-power-loss", "disk_faults", "{nodes} lost power {start}", disk="loses-power"),
-    ], in_deep=True, weight=3),
+    ], fits_storm=True, in_deep=True, weight=3),
     NemesisRow("disk-stall", "writes to a disk wait", [
         KindRow("disk-stall", "disk_faults", "{nodes} had a stalled disk {when}", disk="hangs", excuses=_HANGS),
     ]),
@@ -125,7 +125,7 @@ TABLE: Final = (
     NemesisRow("failpoints", "stores sleep or panic at failpoints of their build", [
         KindRow("failpoint-delay", "failpoint_faults", "{nodes} slept at failpoints {when}"),
         KindRow("failpoint-panic", "failpoint_faults", "{nodes} panicked at a failpoint {span}", excuses_points=True),
-    ], is_explored=False, weight=4, setup=(Setup.FAILPOINTS,)),  # a search adds them if its build has them
+    ], fits_storm=True, is_explored=False, weight=4, setup=(Setup.FAILPOINTS,)),  # a search adds them if it can
     NemesisRow(RAFT, "single Raft messages are lost or late, and trigger faults", [
         KindRow("raft-messages", "raft_faults", "Single Raft messages were lost or late {span}"),
         KindRow("raft-hold", "raft_strikes",
@@ -163,7 +163,7 @@ TABLE: Final = (
     }),  # ``explore`` has a sort of round for it
     NemesisRow("slow-threads", "single threads of stores stand still in turn", [
         KindRow("slow-threads", "thread_faults", "{nodes} had slow threads {when}"),
-    ], weight=4, fits_programs=True),
+    ], fits_storm=True, weight=4, fits_programs=True),
     NemesisRow("settings", "settings of running stores change, and change back", [
         KindRow("setting-change", "setting_faults", "{nodes} had changed settings {when}"),
     ], weight=3, fits_programs=True),

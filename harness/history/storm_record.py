@@ -30,6 +30,15 @@ class TakenStep(msgspec.Struct, frozen=True, omit_defaults=True):
     failure: str = ""
 
 
+class RemovedReplica(msgspec.Struct, frozen=True):
+    """A replica that was asked for a read at ``time``, after its range had taken a write without it."""
+
+    time: int
+    region: int
+    store: str
+    peer: int
+
+
 class RangeProgram(msgspec.Struct, tag="program"):
     """One program on one range. A later line with the same ``range`` and ``start`` replaces an earlier one.
 
@@ -40,6 +49,8 @@ class RangeProgram(msgspec.Struct, tag="program"):
         obstacles: why the range was parked; empty if it never was.
         replicas: the states of that moment, by region and store.
         comparisons: of the records of the replicas, once they had caught up.
+        removed: how many replicas the range had lost by then, since the last program.
+        serving: those of them that still served a read.
     """
 
     range: int
@@ -53,6 +64,8 @@ class RangeProgram(msgspec.Struct, tag="program"):
     obstacles: list[str] = []
     replicas: dict[int, dict[str, ReplicaState | str]] = {}
     comparisons: list[Comparison] = []
+    removed: int = 0
+    serving: list[RemovedReplica] = []
 
 
 class StormRecord(NamedTuple):

@@ -8,13 +8,13 @@ a replay or a scenario has the same load on every machine.
 from __future__ import annotations
 
 import bisect
-import os
 from typing import Final, NamedTuple
 
 from quorumquake.harness.check.memory_estimate import REPORT, profile_of
 from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.planned import LONG_RUN
 from quorumquake.harness.system.memory import GB
+from quorumquake.harness.system.tuning import usable_cores
 from quorumquake.workloads.parts.epochs import InEpochs
 from quorumquake.workloads.parts.registry import make_workload
 
@@ -43,7 +43,7 @@ def choose_load(options: RunOptions, *, keeps_concurrency: bool) -> ChosenLoad:
     """
     concurrency = options.concurrency
     if not keeps_concurrency and not options.simulated:  # a simulated run must not depend on the machine
-        concurrency = max(concurrency, min(CLIENTS_PER_CORE * _cores(), MOST_CLIENTS))
+        concurrency = max(concurrency, min(CLIENTS_PER_CORE * usable_cores(), MOST_CLIENTS))
     rate = max(most_operations(options) // options.time_limit_s, RUN["rate"].default)
     return ChosenLoad(float(rate), concurrency)
 
@@ -61,7 +61,3 @@ def most_operations(options: RunOptions) -> int:
         return seconds > CHECK_S or profile.cost.of(extent) + REPORT > CHECK_BYTES
 
     return bisect.bisect_left(range(LONG_RUN), True, key=is_too_many) - 1
-
-
-def _cores() -> int:
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1

@@ -37,7 +37,7 @@ _PLOTS: Final = by_weight({
     "split BORDER; lose SOURCE at OTHER; truncate SOURCE; write SOURCE; lose SOURCE to VICTIM append; write SOURCE; "
     "reconnect; lose SOURCE to VICTIM append; wait; MERGE": 1,
     # The leader is deposed with entries that no other replica has.
-    "split BORDER; ACTION SOURCE at 1; write SOURCE; CHANGE; wait; truncate SOURCE; reconnect; MERGE": 1,
+    "split BORDER; ACTION SOURCE at 1; burst SOURCE; CHANGE; wait; truncate SOURCE; reconnect; MERGE": 1,
     "split b; split c; idle; FAULT; MERGES; CHANGE": 1,
 })  # fmt: skip
 # Each use of these words is drawn again.

@@ -12,10 +12,12 @@ from quorumquake.cluster.api.raft import RaftMessages
 from quorumquake.cluster.api.region_orders import RegionOrders
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.history.storm_record import RangeProgram
+from quorumquake.harness.system.aio import all_of
 from quorumquake.harness.system.shared_question import SharedQuestion
 
 _LOOK_S: Final = 0.1  # between two questions for the regions
 _WRITE_S: Final = 1.0
+_READ_S: Final = 0.5
 _KEYS: Final = 7
 _FIRST_RULE: Final = 10**9  # above the ids of the schedule's faults
 
@@ -59,13 +61,21 @@ class Ground:
                 return routes
         return []
 
-    async def write(self, route: Route) -> Answer:
-        """Add an entry to a region's log, by a key that the load does not use."""
+    async def serving(self, replicas: Sequence[tuple[str, Route]]) -> list[tuple[str, Route]]:
+        """Return the replicas that serve a read at a new timestamp, for which they need a lease or a leader."""
+        now = await self.probes.timestamp(self._pd, _WRITE_S)
+        if now.outcome != "served":
+            return []
+        answers = await all_of(self.probes.read(at, store, at.start + b"\0", now.ts, _READ_S) for store, at in replicas)
+        return [each for each, answer in zip(replicas, answers, strict=True) if answer.outcome == "served"]
+
+    async def write(self, route: Route, slot: int | None = None) -> Answer:
+        """Add an entry to a region's log, by a key that the load does not use. Each ``slot`` has its own key."""
         now = await self.probes.timestamp(self._pd, _WRITE_S)
         if now.outcome != "served":
             return now
         # A failed write can leave a lock, so the keys take turns.
-        key = route.start + b"\0storm-%d" % (now.ts % _KEYS)
+        key = route.start + b"\0storm-%d" % (now.ts % _KEYS if slot is None else slot)
         answer = await self.probes.write(route, route.leader, key, now.ts, _WRITE_S)
         if answer.lock:
             await self.probes.resolve(answer.lock)

@@ -13,7 +13,7 @@ from quorumquake.cluster.api.probes import Answer, Route
 from quorumquake.cluster.api.replica_probes import catch_up, scan_replicas
 from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.storm_record import RangeProgram
+from quorumquake.harness.history.storm_record import RangeProgram, RemovedReplica
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.regions import RangeRegions
@@ -58,6 +58,14 @@ class Healing:
             comparison = await scan_replicas(ground.probes, ground.clock, route, safe_point, _SCAN_S)
             if ground.safe_point == safe_point:
                 self._record.comparisons.append(comparison)
+
+    async def ask_removed(self) -> None:
+        """Record the removed replicas that still serve. The leaders have just confirmed the members without them."""
+        removed = self._regions.take_removed()
+        time = self._ground.clock.now()
+        serving = await self._ground.serving(removed)
+        self._record.removed = len(removed)
+        self._record.serving = [RemovedReplica(time, route.id, store, route.peers[store]) for store, route in serving]
 
     def _park(self, obstacles: list[str]) -> None:
         """Keep the load away too: a truncated log would bring a snapshot, which can cure the replica."""

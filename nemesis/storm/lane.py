@@ -9,6 +9,7 @@ from typing import Final, NoReturn
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.storm_steps import StormStep, program_text
 from quorumquake.harness.history.storm_record import RangeProgram
+from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.storm.draw import draw_program
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.healing import Healing
@@ -46,6 +47,6 @@ async def _run_program(ground: Ground, regions: RangeRegions, steps: Sequence[St
         await runner.end_faults("lose", "hold")
     healing = Healing(ground, regions, record)
     await healing.wait()  # before any other change, which could remove a stuck replica
-    await healing.compare()
+    await all_of((healing.compare(), healing.ask_removed()))
     while await regions.reunite():  # a replica that was removed may block a new one
         await Healing(ground, regions, record).wait()

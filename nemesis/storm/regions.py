@@ -40,15 +40,22 @@ class RangeRegions:
         self._start, self._end = borders[0], borders[-1]
         self.routes: list[Route] = []
         self.seen: set[int] = set()
+        self._replicas: dict[tuple[int, str], Route] = {}  # by region and store: the last route with that replica
 
     async def look(self) -> bool:
         """Ask PD, and return whether its regions cover the range. After a split they have a gap for a while."""
         routes = [each for each in await self._ground.next_routes() if self._start <= each.start < self._end]
         self.seen.update(each.id for each in routes)
+        self._replicas |= {(each.id, store): each for each in routes for store in each.peers}
         if [self._start, *(each.end for each in routes)] != [*(each.start for each in routes), self._end]:
             return False
         self.routes = routes
         return True
+
+    def take_removed(self) -> list[tuple[str, Route]]:
+        """Return the replicas that were removed or merged away since the last call, and have no successor there."""
+        current = {(each.id, store) for each in self.routes for store in each.peers}
+        return [(store, self._replicas.pop((at, store))) for at, store in sorted(self._replicas.keys() - current)]
 
     async def await_followers(self) -> None:
         """Wait briefly until no replica is pending. After a split, each is until it has answered its new leader."""

@@ -25,6 +25,8 @@ _PROPOSAL_S: Final = 0.5  # until a leader has proposed what PD has ordered
 # With ``cluster/tikv/storm_settings.py``, a leader discards entries that a follower lacks after so many, and this time.
 _TRUNCATING_WRITES: Final = 13
 _TRUNCATION_S: Final = 1.0
+_BURST: Final = 2 * _TRUNCATING_WRITES
+_BURST_GAP_S: Final = 0.02  # or the leader would put several writes into one entry
 
 
 class StepRunner:
@@ -75,6 +77,8 @@ class StepRunner:
         match step.verb:
             case "start-merge":
                 await self._regions.merge(step.parts[0], step.parts[1], _PROPOSAL_S)
+            case "burst":
+                await self._regions.for_each(step.parts, self._burst)
             case "lose" | "hold":
                 await self._add_fault(step, stores[0])
             case "reconnect":
@@ -105,6 +109,13 @@ class StepRunner:
 
     async def _write(self, part: str) -> str:
         return (await self._ground.write(self._regions.of(part))).error
+
+    async def _burst(self, part: str) -> str:
+        async with asyncio.TaskGroup() as writes:
+            for slot in range(_BURST):
+                writes.create_task(self._ground.write(self._regions.of(part), slot))
+                await asyncio.sleep(_BURST_GAP_S)
+        return ""
 
     async def _truncate(self, part: str) -> str:
         await self._regions.look()

@@ -13,11 +13,11 @@ from quorumquake.reports.story.crash import named_region
 from quorumquake.reports.story.events import region_events, region_lines
 from quorumquake.reports.story.model import Step, Story, StoryLine
 
-STUCK: Final = ("stalled-replica", "stalled-region")
+STUCK: Final = ("stalled-replica", "stalled-region", "serving-removed-replica")
 _EVENTS: Final = 30
 _CENTRAL: Final = 8
 _LINES: Final = 40
-_STORE: Final = re.compile(r"the replica of region \d+ on (\S+) was stuck")
+_STORE: Final = re.compile(r"the replica of region \d+ on (\S+) (?:was stuck|served)")
 _ERROR: Final = re.compile(r"The last error.*?\.(?= At the bound|$)")
 _APPLIED: Final = re.compile(r"it has applied index (\d{1,18}) of")
 _INDEX: Final = re.compile(r"\[index=(\d{1,18})\]")

@@ -75,6 +75,10 @@ class Regions:
 
     write = timestamp
 
+    async def read(self, route, store, *_):
+        exists = route.id in self.regions and store in self.regions[route.id].peers
+        return Answer("served" if exists else "not-leader")
+
     async def replica(self, route, store):
         lags = store in self.cut_off(route.id) or (route.id, store) in self.stuck
         return ReplicaState("follower", 1, route.leader, 9, 9, 9 - lags, route.epoch, route.peers[store])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -27,8 +26,10 @@ from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
+from quorumquake.harness.history.fault_table import nemeses_where
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.storm_record import RangeProgram
+from quorumquake.harness.system.tuning import usable_cores
 from quorumquake.nemesis.client import Performed, carry_out
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
@@ -43,10 +44,7 @@ if TYPE_CHECKING:
 _RANGES_PER_CORE: Final = 8
 _MOST_RANGES: Final = 64  # by default; one Python process drives all
 _LOOK_S: Final = 0.2
-# Other nemeses change regions or stores behind the programs' backs, or need a calm cluster.
-_NEMESES: Final = (
-    "kill", "stop", "pause", "power-loss", "store-power-loss", "slow-threads", "failpoints", "partition", "network",
-)  # fmt: skip
+_NEMESES: Final = nemeses_where(lambda row: row.fits_storm)
 
 
 class StormRanges(Feature):
@@ -70,7 +68,7 @@ class StormRanges(Feature):
             return {}
         from quorumquake.cluster.hosts.threads import why_no_slow_threads  # noqa: PLC0415 (a check needs no host)
 
-        ranges = min(_RANGES_PER_CORE * (os.cpu_count() or 1), _MOST_RANGES)
+        ranges = min(_RANGES_PER_CORE * usable_cores(), _MOST_RANGES)
         servers = {} if given.get("topology") else {"pd": 1, "kv": (given.get("replicas") or USUAL_REPLICAS) + 1}
         return servers | {
             "workload-opt": {"ranges": ranges},

@@ -3,6 +3,7 @@
 import pytest
 
 from quorumquake.checkers.progress.storm import StormChecker
+from quorumquake.cluster.api.probes import Answer
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.probes import ReplicaRecords
@@ -66,3 +67,30 @@ def test_a_merge_counts_once_however_many_stores_log_it(folder):
             f'["peer destroy itself"] [peer_id={peer}] [region_id=5]\n'
         )
     assert verdict(folder).details["measured"].endswith("1 merge, 0 more rolled back, 2 replicas destroyed")
+
+
+@pytest.mark.parametrize(
+    ("program", "answer", "valid"),
+    [
+        ("remove a 2", "served", False),
+        ("split b; merge a b", "served", False),
+        ("remove a 2", "timeout", True),  # it still exists, and waits for a leader
+        ("remove a 2; voter a 2", "served", True),
+    ],
+)
+def test_a_removed_replica_is_an_anomaly_only_if_it_serves(folder, program, answer, valid):
+    class Undead(Regions):
+        async def read(self, *_):
+            return Answer(answer)
+
+    Undead().blow(folder.storm, program, seconds=2)
+    found = verdict(folder)
+    assert found.valid is valid
+    assert {each.name for each in found.anomalies} == (set() if valid else {"serving-removed-replica"})
+
+
+def test_drawn_programs_on_sound_regions_are_valid(folder):
+    Regions().blow(folder.storm)
+    found = verdict(folder)
+    assert found.valid is True
+    assert found.details["removed"] > 10

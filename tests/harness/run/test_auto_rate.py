@@ -17,7 +17,7 @@ DEEP = ("--cluster", "docker", "--client", "client-go", "--deep", "--time-limit"
 
 @pytest.fixture(autouse=True)
 def _large_machine_without_docker(monkeypatch, tmp_path):
-    monkeypatch.setattr(auto_rate, "_cores", lambda: 64)
+    monkeypatch.setattr(auto_rate, "usable_cores", lambda: 64)
     monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
     monkeypatch.chdir(tmp_path)
 
@@ -68,7 +68,7 @@ def test_a_gate_that_asks_for_it_gets_the_ceiling_of_the_wider_deep_bank(tmp_pat
 
 def test_a_scenario_keeps_the_chosen_load_on_another_machine(tmp_path, monkeypatch):
     load = load_of("bank", *DEEP, "--save-scenario", tmp_path / "run.toml")
-    monkeypatch.setattr(auto_rate, "_cores", lambda: 1)
+    monkeypatch.setattr(auto_rate, "usable_cores", lambda: 1)
     spec = read_scenario(tmp_path / "run.toml", {}).spec
     assert (spec.rate, spec.concurrency) == load
 

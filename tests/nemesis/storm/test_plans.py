@@ -1,5 +1,6 @@
 """The programs, options and faults of a storm, before anything starts."""
 
+import itertools
 import tomllib
 
 import pytest
@@ -25,7 +26,7 @@ def test_each_drawn_program_can_be_given_back_and_all_steps_occur(replicas, stor
     for steps in programs:
         assert Storm({"ranges": 1, "program": program_text(steps)}, "test").program == steps
     assert {store for steps in programs for step in steps for store in step.stores} == set(range(1, stores + 1))
-    assert len({step.verb for steps in programs for step in steps}) == 17
+    assert len({step.verb for steps in programs for step in steps}) == 18
 
 
 def test_steps_may_stand_on_their_own_lines():
@@ -74,3 +75,13 @@ def test_the_timers_of_a_storm_win_over_deep_and_varied_ones():
     setup = plan(deep=True, vary_settings=True, seed=1).cluster.setup
     raftstore = tomllib.loads(setup.config("tikv").decode())["raftstore"]
     assert (raftstore["raft-log-gc-count-limit"], raftstore["max-leader-missing-duration"]) == (12, "8000ms")
+
+
+def test_failpoints_hold_one_store_at_a_time_and_a_scenario_keeps_that(tmp_path):
+    first = plan(nemesis="failpoints,kill", seed=1, time_limit=600)
+    write_scenario(tmp_path / "storm.toml", scenario_of(first.spec, first.schedule))
+    faults = plan_run(read_scenario(tmp_path / "storm.toml", {}).spec).schedule.faults
+    holds = [each for each in faults if each.plan.get("stalls") == "hold"]
+    assert {each.kind for each in faults} == {"failpoint-delay", "failpoint-panic", "kill"}
+    assert {each.plan["points"][0] for each in holds} == {"on_handle_apply", "raft_between_save", "region_apply_snap"}
+    assert all(earlier.stop < later.start for earlier, later in itertools.pairwise(holds))
