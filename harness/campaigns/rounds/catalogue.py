@@ -12,6 +12,7 @@ from quorumquake.harness.campaigns.rounds.sorts.guided import Guided
 from quorumquake.harness.campaigns.rounds.sorts.outage import WithOutage
 from quorumquake.harness.campaigns.rounds.sorts.programs import Programs
 from quorumquake.harness.campaigns.rounds.sorts.single_requests import SingleRequests
+from quorumquake.harness.campaigns.rounds.sorts.storms import Storms
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import printable
@@ -21,6 +22,7 @@ SORTS: Final[tuple[Sort, ...]] = (
     AddedBank(),
     FollowUp(),
     SingleRequests(),
+    Storms(),
     WithOutage(),
     Programs(),
     Focused(),

@@ -42,7 +42,6 @@ from quorumquake.harness.core.errors import (
     describe,
     worst_code,
 )
-from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.text import count
 from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
@@ -125,8 +124,6 @@ def _checked_sample(tally: RoundsTally) -> RoundOrder:
     given = tally.given
     if given.get("workload-opt") and tally.workload is None:
         raise UsageError("--workload-opt needs a WORKLOAD, because each round would draw another one")
-    if tally.workload == STORM:
-        raise UsageError("a storm draws its own programs and faults: use `quorumquake run storm --cluster docker`")
     named = NemesisOption.of(given.get("nemesis", ())).named
     if beyond := [name for name in named if NEMESES[name].beyond_assumptions]:
         raise UsageError(f"TiKV does not promise to survive {beyond[0]}: omit it, or try it with `quorumquake run`")

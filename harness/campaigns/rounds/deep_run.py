@@ -49,16 +49,15 @@ class DeepRun(Sort):
         """Make the spec of a round's run. Raises UsageError."""
         return round_spec(order)
 
-    def theme_faults(self, theme: str, plan: Plan) -> tuple[PlannedFault, ...]:
-        """Return the faults of a round with this theme. ``plan`` has the faults that a usual run would have."""
-        del theme
-        return plan.schedule.faults
+    def theme_faults(self, theme: str, plan: Plan) -> tuple[PlannedFault, ...] | None:
+        """Return the faults of a round with this theme; None keeps those of a usual run, which ``plan`` has."""
+        del theme, plan
 
     def plan(self, order: RoundOrder, out: str) -> Plan:
         """Plan the run of a round, which will record below the folder ``out``."""
         plan = plan_run(dataclasses.replace(self.spec(order), out=out))
-        if theme := order.recipe.theme:
-            plan = plan_run(dataclasses.replace(plan.spec, faults=self.theme_faults(theme, plan)))
+        if order.recipe.theme and (faults := self.theme_faults(order.recipe.theme, plan)) is not None:
+            plan = plan_run(dataclasses.replace(plan.spec, faults=faults))
         return msgspec.structs.replace(plan, schedule=without_lacking(plan.schedule, order.version))
 
     def run(self, order: RoundOrder, scratch: str) -> Round:
@@ -94,7 +93,8 @@ class DeepRun(Sort):
 def round_spec(order: RoundOrder) -> RunSpec:
     """Make the spec of a deep run from a round's recipe and the user's options. Raises UsageError."""
     recipe = order.recipe
-    records_messages = needs_setup(recipe.nemeses, Setup.RELAY) or order.given.get("record-messages")
+    asks_for_record = {**recipe.options, **order.given}.get("record-messages")
+    records_messages = needs_setup(recipe.nemeses, Setup.RELAY) or asks_for_record
     given = dict((order if records_messages else order.without_rules()).given)
     given.pop("known", None)  # the order has its entries
     options = {**recipe.options, **given, **_IN_EVERY_ROUND}

@@ -21,6 +21,11 @@ from quorumquake.harness.run.plan import Plan
 _NOT_OF_LOAD: Final = {*SERVERS, *OF_RULES, "client-anomalies", "known", "only-new", "no-keep-data"}
 
 
+def leaves_load_open(given: Mapping[str, Any]) -> bool:
+    """Return whether the user's options name no nemesis and no option of the clients."""
+    return set(given) <= _NOT_OF_LOAD
+
+
 @dataclass(frozen=True, kw_only=True)
 class Turn:
     """The next round of a search, as the search offers it to one sort.
@@ -50,7 +55,7 @@ class Turn:
     @property
     def may_choose_load(self) -> bool:
         """Whether the user has named no workload, no nemesis and no option of the clients."""
-        return not self.tally.workload and set(self.given) <= _NOT_OF_LOAD
+        return not self.tally.workload and leaves_load_open(self.given)
 
 
 class Offer(NamedTuple):

@@ -332,16 +332,17 @@ def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
         ("--resume .", TALLY),
         ("--resume damaged", TALLY),
         ("--resume old --nemesis kill --staleness 2s --version v9.0.0", "--version differs"),
-        ("--resume newer", "unknown sort storm"),
+        ("--resume newer", "unknown sort future"),
         ("scans --resume old --nemesis kill --staleness 2s", "scans differs"),
     ],
 )
 def test_wrong_input_is_refused_before_anything_starts(tmp_path, monkeypatch, words, named):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")  # a search that is not refused must pull no image
     (tmp_path / "old").mkdir()
     write_tally(tmp_path / "old", RoundsTally(1, None, {"nemesis": ("kill",), "staleness": 2.0}))
     (tmp_path / "newer").mkdir()
-    of_newer_version = Round(1, Recipe("storm", 1, sort="storm"), ExitCode.VALID)
+    of_newer_version = Round(1, Recipe("bank", 1, sort="future"), ExitCode.VALID)
     write_tally(tmp_path / "newer", RoundsTally(1, None, {}, 1, [of_newer_version]))
     (tmp_path / "damaged").mkdir()
     (tmp_path / "damaged" / TALLY).write_text("{}")

@@ -1,0 +1,70 @@
+"""When a search draws storms, and which runs they become."""
+
+import pytest
+
+from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
+from quorumquake.harness.campaigns.rounds.draw import draw_next, draw_sample
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.sorts.storms import Storms
+from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.finding import Finding
+
+pytestmark = pytest.mark.usefixtures("assumed_engine")
+
+
+def surveyed(workload, given, version="8.5.4"):
+    tally = RoundsTally(1, workload, given, nemeses=given.get("nemesis", usual_nemeses()))
+    offer = Storms().offer(RoundOrder(0, draw_sample(tally), 90, given, version=version), None, tally.nemeses)
+    tally.set_themes({"storm": offer.themes})
+    return tally, offer.notes
+
+
+def recipes(rounds, workload=None, anomalies=(), **given):
+    """The first storms find these anomalies."""
+    tally, _ = surveyed(workload, given)
+    anomalies = list(anomalies)
+    for number in range(rounds):
+        ended = Round(number + 1, draw_next(tally), ExitCode.VALID, testing_s=90)
+        if ended.recipe.sort == "storm" and anomalies:
+            ended.code, ended.findings = ExitCode.ANOMALY, [Finding(anomalies.pop(0), "", "")]
+        tally.rounds.append(ended)
+    return [each.recipe for each in tally.rounds]
+
+
+def test_the_third_round_is_a_storm_and_a_later_one_has_five_replicas():
+    drawn = recipes(10)
+    assert drawn[2].workload == "storm"
+    assert [each.options["replicas"] for each in drawn if each.workload == "storm"] == [3, 5]
+
+
+def test_only_a_new_anomaly_earns_another_storm():
+    drawn = recipes(8, anomalies=["stale-read", "stalled-region", "stale-read"])
+    assert [each.sort for each in drawn[2:] if each.sort != "bank"][:4] == ["storm", "storm", "storm", "focused"]
+
+
+@pytest.mark.parametrize("given", [{"workload": "bank"}, {"nemesis": ("kill",)}, {"commit": "async"}, {"kv": 3}])
+def test_a_search_for_something_else_has_no_storm(given):
+    assert "storm" not in {each.workload for each in recipes(4, **given)}
+
+
+@pytest.mark.parametrize(
+    ("given", "version", "words"),
+    [({"kv": 3}, "8.5.4", "spare store"), ({"small-limits": "load-splits"}, "8.5.4", "replace"), ({}, "6.5.0", "old")],
+)
+def test_a_search_says_why_it_has_no_storm(given, version, words):
+    _, (note,) = surveyed(None, given, version)
+    assert words in note
+
+
+def test_explore_storm_has_only_storms_and_keeps_the_options_of_the_rules(tmp_path):
+    given = {"nemesis": ("kill",), "broken-rules": "fail", "commit": "async"}
+    for recipe in recipes(3, "storm", **given):
+        spec = Storms().plan(RoundOrder(1, recipe, 90, given), str(tmp_path)).spec
+        assert (spec.workload, spec.nemesis, spec.broken_rules, spec.commit) == ("storm", ("kill",), "fail", "async")
+        assert spec.docker.kv == recipe.options["replicas"] + 1
+
+
+def test_explore_storm_refuses_a_wrong_nemesis_before_its_first_round():
+    with pytest.raises(UsageError, match="does not work with the nemesis churn"):
+        surveyed("storm", {"nemesis": ("churn",)})
