@@ -64,6 +64,7 @@ nav:
       - how-to/ci.md
       - how-to/docker.md
       - how-to/topology.md
+      - how-to/own-build.md
       - how-to/docker-desktop.md
       - how-to/releases.md
       - how-to/rolling-upgrade.md

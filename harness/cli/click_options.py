@@ -13,6 +13,8 @@ from typing import Any
 import click
 
 from quorumquake.harness.cli.help_layout import GroupedOption, heading_of
+from quorumquake.harness.config.command_options import BINARIES
+from quorumquake.harness.config.image_names import is_binary
 from quorumquake.harness.config.option_table import Group, Option
 from quorumquake.harness.config.option_types import FLAG, PAIRS
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -90,6 +92,12 @@ def _prepare_folder(file: Path) -> str:
 def load(module: str) -> ModuleType:
     """Import the module that carries out a command. This takes up to half a second, which ``--help`` does not need."""
     return importlib.import_module(f"quorumquake.harness.{module}")
+
+
+def with_images(typed: dict[str, Any]) -> dict[str, Any]:
+    """Return the options with an image instead of each binary."""
+    has_binary = any(name in typed for name in BINARIES) or is_binary(typed.get("against", ""))
+    return load("run.binaries").with_images(typed) if has_binary else typed
 
 
 CONFIG = path_option("--config", "TOML file with options.")

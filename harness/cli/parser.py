@@ -10,11 +10,12 @@ from typing import Any, Final
 import click
 
 from quorumquake.harness.cli import show_version
-from quorumquake.harness.cli.click_options import CONFIG, load, output_file_option, path_option, takes
+from quorumquake.harness.cli.click_options import CONFIG, load, output_file_option, path_option, takes, with_images
 from quorumquake.harness.cli.cluster_parser import cluster
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand, RunCommand
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.command_options import (
+    BINARIES,
     CHECK,
     DETAILED_OUTPUT,
     DRAWN_IN_SIMULATION,
@@ -103,7 +104,7 @@ def cli() -> None:
 
 @cli.command(cls=RunCommand)
 @click.argument("workload", required=False)
-@takes(RUN, SERVERS, DETAILED_OUTPUT)
+@takes(RUN, SERVERS, BINARIES, DETAILED_OUTPUT)
 @CONFIG
 @click.option(
     "--dry-run", cls=GroupedOption, heading=Group.OUTPUT, is_flag=True, help="Print the fault schedule and stop."
@@ -123,7 +124,7 @@ def cli() -> None:
 @_JUNIT
 @path_option("--scenario", "Run this scenario file instead of a WORKLOAD.")
 @output_file_option("--save-scenario", "Save the run as a scenario, which you can edit and run again.", Group.OUTPUT)
-def run(**given: Any) -> ExitCode:
+def run(typed: dict[str, Any], **given: Any) -> ExitCode:
     """Test a cluster under faults.
 
     Runs WORKLOAD, injects faults, checks the history and writes a report. Begin with bank;
@@ -135,7 +136,7 @@ def run(**given: Any) -> ExitCode:
       quorumquake run append --cluster docker --time-limit 5m
       quorumquake run register --cluster pd://HOST:2379 --concurrency 20
     """  # noqa: D301 (click does not wrap the lines after the backspace)
-    return load("cli.commands").run(**given)
+    return load("cli.commands").run(typed=with_images(typed), **given)
 
 
 @cli.command(cls=GroupedCommand)
@@ -149,6 +150,7 @@ def run(**given: Any) -> ExitCode:
     {name: replace(ONLY_IN_ROUNDS[name], needs=DOCKER).with_default("drawn") for name in ("kv", "value-size")},
     {"rate": replace(RUN["rate"], needs=DOCKER).with_default("as in a deep run")},
     {"concurrency": RUN["concurrency"].with_default("drawn for each run; in Docker as in a deep run")},
+    BINARIES,
     EXPLORE,
 )
 @_JUNIT
@@ -161,6 +163,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     With --cluster docker it searches a release of TiKV in rounds. Each round is a deep run on a new cluster, and also
     draws the settings of the stores, and a workload unless you name one.
     """
+    typed = with_images(typed)
     cluster = typed.pop("cluster", None)
     if folder := typed.get("resume"):
         cluster = load("campaigns.tally").cluster_to_continue(Path(folder), cluster)
@@ -195,6 +198,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     {name: RUN[name] for name in ("seed", "known", "only-new", "out")},
     ACCESS,
     SERVERS,
+    BINARIES,
     FUZZ,
 )
 @_JUNIT
@@ -207,7 +211,7 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
     With --requests, it plays the clients itself, and chooses their timestamps. With --against, it also sends the same
     requests to a second build, and lists what has changed.
     """
-    return load("campaigns.fuzz.command").fuzz(file, typed, junit)
+    return load("campaigns.fuzz.command").fuzz(file, with_images(typed), junit)
 
 
 @cli.command("test-driver", cls=GroupedCommand)

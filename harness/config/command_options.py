@@ -39,6 +39,14 @@ class DetailedOutput(Output):
 
 
 @dataclass(frozen=True, kw_only=True)
+class BinaryOptions:
+    """Servers that the user has built. No file can name them, because they run code."""
+
+    kv_binary: str = docker_option("", FILE, "A tikv-server to test in Docker. --version then chooses only PD.")
+    pd_binary: str = docker_option("", FILE, "A pd-server to use instead of the image of PD.")
+
+
+@dataclass(frozen=True, kw_only=True)
 class HistoryOptions:
     """How to judge a history."""
 
@@ -146,7 +154,7 @@ class FuzzOptions(DetailedOutput):
         "",
         BUILD,
         "Send the same single requests to this build too, and list what has changed. A TAG gets the PD of that tag; "
-        "IMAGE:TAG gets the PD of --version.",
+        "IMAGE:TAG and the path of a tikv-server get the PD of the tested build.",
     )
     changes: str = check_option(
         "report", choice("report", "fail"), "Whether a change since --against is only reported, or fails the search."
@@ -197,6 +205,7 @@ FIXED_IN_FUZZ: Final = {
     **SERVERS,
 }
 TEST_DRIVER: Final = options_of(DriverTestOptions)
+BINARIES: Final = options_of(BinaryOptions)
 CHECK: Final = options_of(CheckOptions)
 HISTORY: Final = options_of(HistoryOptions)
 OF_TABLES: Final = {"columns": HISTORY["columns"]}

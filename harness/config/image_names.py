@@ -11,6 +11,7 @@ from quorumquake.harness.config.option_types import OptionType
 from quorumquake.harness.core.errors import UsageError
 
 TAG: Final = re.compile(r"\w[\w.-]{0,127}(?:@sha256:[0-9a-f]+)?", re.ASCII)
+LOCAL_TAG: Final = "local-"  # begins the tag of an image that we have made of a binary
 
 
 def split_image(image: str) -> tuple[str, str]:
@@ -45,15 +46,24 @@ def _tag(option: str, may_be_empty: bool, value: Any) -> str:
     raise UsageError(f"--{option} takes only a tag: write --{role}-image {name} --{option} {tag}")
 
 
+def is_binary(build: str) -> bool:
+    """Return whether a value of ``--against`` is the path of a file. It needs a slash, because a tag has none."""
+    return "/" in build and not split_image(build)[1] and os.path.isfile(build)  # noqa: PTH113 (it never raises)
+
+
 def _build(value: Any) -> str:
     text = os.fspath(value)
+    if is_binary(text):
+        return text
     name, tag = split_image(text)
     if "@" in text or not (TAG.fullmatch(text) or not text or (name and TAG.fullmatch(tag))):
         raise ValueError
     return text
 
 
-BUILD: Final = OptionType("TAG|IMAGE:TAG", "a tag such as v8.1.2, or an image of TiKV with its tag", _build)
+BUILD: Final = OptionType(
+    "TAG|IMAGE:TAG|FILE", "a tag such as v8.1.2, an image of TiKV with its tag, or a file such as ./tikv-server", _build
+)
 
 
 def image_name(option: str) -> OptionType:

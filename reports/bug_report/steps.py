@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
+from quorumquake.harness.config.image_names import LOCAL_TAG
 from quorumquake.harness.config.options import SERVERS, RunSpec
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
@@ -36,17 +37,19 @@ _RELAY: Final = (
 def run_notes(spec: RunSpec) -> list[str]:
     """Return paragraphs on how to replace the servers of a run, and on a relay that disturbed their messages."""
     images = (spec.docker.pd_image, spec.docker.kv_image) if spec.docker else ()
-    notes = _server_notes(images, is_own_cluster=not spec.cluster_choice.new_servers)
+    tag = spec.docker.version if spec.docker else ""
+    notes = _server_notes(images, tag, is_own_cluster=not spec.cluster_choice.new_servers)
     return [*notes, *([_RELAY] if needs_setup(spec.nemesis, Setup.RELAY) else [])]
 
 
 def program_notes(options: Sequence[str], *, is_own_cluster: bool) -> list[str]:
     """Return paragraphs on how to replace the servers that ``fuzz`` got by these words of its command."""
     images = [word for before, word in pairwise(options) if before.removeprefix("--") in _IMAGES]
-    return _server_notes(images, is_own_cluster=is_own_cluster)
+    return _server_notes(images, dict(pairwise(options)).get("--version", ""), is_own_cluster=is_own_cluster)
 
 
-def _server_notes(images: Sequence[str], *, is_own_cluster: bool) -> list[str]:
+def _server_notes(images: Sequence[str], tag: str, *, is_own_cluster: bool) -> list[str]:
     if is_own_cluster:
         return [_OWN_CLUSTER]
-    return [] if set(images) <= {SERVERS[name].default for name in _IMAGES} else [_OWN_IMAGES]
+    are_published = set(images) <= {SERVERS[name].default for name in _IMAGES} and not tag.startswith(LOCAL_TAG)
+    return [] if are_published else [_OWN_IMAGES]
