@@ -33,12 +33,15 @@ _PLOTS: Final = by_weight({
     # A snapshot is late, while the log or the region moves on.
     "split BORDER; ACTION PARTS to SPARE LATE; learner abc SPARE; CHANGE; truncate SOURCE; deliver; CHANGE": 1,
     "lose abc to SPARE other; learner abc SPARE" + "; truncate a" * 6: 1,
-    # One follower gets a snapshot that is ahead of the victim's log, just before a merge. That needs five replicas.
-    "split BORDER; lose SOURCE at OTHER; truncate SOURCE; write SOURCE; lose SOURCE to VICTIM append; write SOURCE; "
-    "reconnect; lose SOURCE to VICTIM append; wait; MERGE": 1,
     # The leader is deposed with entries that no other replica has.
     "split BORDER; ACTION SOURCE at 1; burst SOURCE; CHANGE; wait; truncate SOURCE; reconnect; MERGE": 1,
     "split b; split c; idle; FAULT; MERGES; CHANGE": 1,
+})  # fmt: skip
+# Only five replicas commit while two of them lag.
+_PLOTS_OF_FIVE: Final = by_weight({
+    # One follower gets a snapshot that is ahead of the victim's log, just before a merge.
+    "split BORDER; lose SOURCE at OTHER; truncate SOURCE; write SOURCE; lose SOURCE to VICTIM append; write SOURCE; "
+    "reconnect; lose SOURCE to VICTIM append; wait; MERGE": 5,
 })  # fmt: skip
 # Each use of these words is drawn again.
 _WORDS: Final = {
@@ -71,7 +74,8 @@ def draw_program(stream: Stream, replicas: int, stores: int) -> list[StormStep]:
     def expand(text: str) -> str:
         return re.sub(r"[A-Z]+", lambda word: cast.get(word[0]) or expand(stream.choice(_WORDS[word[0]])), text)
 
-    first, *rest = stream.choice(_PLOTS).split(";")
+    plots = (*_PLOTS, *_PLOTS_OF_FIVE) if replicas >= 5 else _PLOTS
+    first, *rest = stream.choice(plots).split(";")
     steps = [first]
     for step in rest:
         if stream.chance(1, _VARIED_ONE_IN):

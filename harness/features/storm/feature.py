@@ -41,7 +41,7 @@ from quorumquake.reports.storm import storm_sections
 if TYPE_CHECKING:
     from quorumquake.workloads.storm import Storm
 
-_RANGES_PER_CORE: Final = 8
+_REPLICAS_PER_CORE: Final = 24  # with more, many steps are late
 _MOST_RANGES: Final = 64  # by default; one Python process drives all
 _LOOK_S: Final = 0.2
 _NEMESES: Final = nemeses_where(lambda row: row.fits_storm)
@@ -68,8 +68,9 @@ class StormRanges(Feature):
             return {}
         from quorumquake.cluster.hosts.threads import why_no_slow_threads  # noqa: PLC0415 (a check needs no host)
 
-        ranges = min(_RANGES_PER_CORE * usable_cores(), _MOST_RANGES)
-        servers = {} if given.get("topology") else {"pd": 1, "kv": (given.get("replicas") or USUAL_REPLICAS) + 1}
+        replicas = given.get("replicas") or USUAL_REPLICAS
+        ranges = min(_REPLICAS_PER_CORE * usable_cores() // replicas, _MOST_RANGES)
+        servers = {} if given.get("topology") else {"pd": 1, "kv": replicas + 1}
         return servers | {
             "workload-opt": {"ranges": ranges},
             "nemesis": ("kill",) if why_no_slow_threads() else ("kill", "slow-threads"),

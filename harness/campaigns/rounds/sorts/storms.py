@@ -22,7 +22,7 @@ from quorumquake.harness.run.plan import Plan, plan_run
 
 _THEME: Final = "drawn programs"
 _OTHERS_BETWEEN: Final = 3  # turns
-_REPLICAS: Final = (3, 5, 3)  # in turn; only five commit while two of them lag, but they are slower
+_REPLICAS: Final = (3, 5)  # in turn; three are faster, but only five commit while two of them lag
 _LIGHT: Final = {"tick-ms": QUICK_TICK_MS, "value-size": "none", "change-feed": False}  # the programs need the cores
 _DEADLY: Final = ("kill", "store-power-loss")  # a round has one of them
 _HOLDING: Final = ("slow-threads", "failpoints")
