@@ -46,7 +46,8 @@ class ScheduleGenerator:
 
     Set ``awaits_clients`` to False if a scenario lists the operations: an idle client would never count as recovered.
 
-    Times count from the first call of ``next``. No fault starts while ``held`` is set.
+    Times count from the first call of ``next``. No fault starts while ``held`` is set. With ``skips_held``, those
+    that are due meanwhile do not start afterwards either, unless no fault of their kind was verified.
     """
 
     def __init__(
@@ -62,6 +63,7 @@ class ScheduleGenerator:
         self._late_splits = late_splits
         self._one_at_a_time = one_at_a_time
         self.held = False
+        self.skips_held = False
         self.awaits_clients = True
         self._faults = {fault.id: fault for fault in schedule.faults}
         self._limit = schedule.limit_ns
@@ -141,6 +143,8 @@ class ScheduleGenerator:
         if fault.id in self._outages:
             return now > self._limit and fault.id != self._turn.fault_id
         if self._needs_calm(op) and now > fault.start + CALM_WAIT_NS:
+            return True
+        if self.held and self.skips_held and fault.kind in self._verified:
             return True
         return now > fault.start and not self._fits(fault, now)
 

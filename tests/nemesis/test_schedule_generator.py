@@ -6,6 +6,7 @@ import math
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 
 from quorumquake.harness.core.interfaces import Context
 from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, Op
@@ -26,11 +27,15 @@ PAUSE = PlannedFault(2, "pause", 6 * SECOND, 5 * SECOND, {"on": "one", "nodes": 
 ORIGIN = 100 * SECOND  # of the main phase
 
 
-def play(faults, fails, took=SECOND // 100, limit_s=math.inf, **options) -> list[tuple[int, str]]:
+def play(
+    faults, fails, took=SECOND // 100, limit_s=math.inf, *, held=(), skips=False, **options
+) -> list[tuple[int, str]]:
     """Run all operations, each of which takes ``took``; ``fails(time, f)`` decides whether it fails."""
     generator = ScheduleGenerator(Schedule(tuple(faults), limit_s * SECOND), **options)
     time, done = ORIGIN, []
+    generator.skips_held = skips
     while True:
+        generator.held = (time - ORIGIN) // SECOND in held
         op = generator.next(Context(time, (NEMESIS,), {NEMESIS: NEMESIS}, Streams(1)))
         if op is None:
             return done
@@ -224,3 +229,12 @@ def test_aimed_faults_do_not_keep_a_disruptive_one_from_happening(aimed_ends_s, 
         if isinstance(op, Op) and op.time <= now:
             begun[op.f] = op
     assert earliest_s <= begun["start-pause"].time / SECOND <= latest_s
+
+
+@pytest.mark.parametrize(
+    ("held", "skips", "starts"),
+    [(range(8, 30), False, [5, 30, 35]), (range(8, 30), True, [5, 35]), (range(8), True, [8, 15, 35])],
+)
+def test_a_fault_that_was_held_back_is_skipped_on_request_unless_it_is_the_first(held, skips, starts):
+    faults = [replace(TRANSFER, id=at, start=at * SECOND) for at in (5, 15, 35)]
+    assert [time for time, _ in play(faults, lambda *_: False, held=held, skips=skips)] == starts

@@ -145,6 +145,7 @@ class StormRanges(Feature):
         assert self.run.nemesis is not None
         self._faults = self.run.nemesis.generator()
         self._faults.awaits_clients = False  # some client always waits for a range that is cut off
+        self._faults.skips_held = self.spec.faults is None  # or they would hit several stores at once
         storm = on_nemesis(at_times([(0, Op(-1, 0, NEMESIS, INFO, STORM, {"id": 0}))]))
         main = time_limit(any_of(storm, self._load, self._faults), self.spec.time_limit_ns)
         return unless(main, lambda: self._is_over)
