@@ -58,6 +58,7 @@ def test_regions_that_do_not_get_ready_are_probed_and_without_a_stall_the_failur
     assert invoke([*words, *options, *SMALLEST, *shell.images]) == ExitCode.ENVIRONMENT
     results = json.loads(shell.newest().results.read_text())
     assert "unverified" not in capsys.readouterr().out  # the probes are no fault
+    assert '<table class="models' not in shell.newest().report.read_text()  # without operations, all would hold
     assert "lack replicas" in results["failure"]
     assert {each["checker"]: each["valid"] for each in results["verdicts"]}["progress"] is True
     assert not shell.clusters()
