@@ -76,7 +76,8 @@ def parse(line):
     """Parse the command line, callbacks and all, without running the command."""
     line = line.partition("  #")[0].partition(" >")[0].replace("[", "").replace("]", "")
     line = line.replace("--hosts hosts.toml", f"--hosts {__file__}")  # the reader has drafted it
-    line = re.sub(r"(--(?:cacert|cert|key|topology)) \S+", lambda given: f"{given[1]} {__file__}", line)
+    line = re.sub(r"(--(?:cacert|cert|key|topology|\w+-binary)) \S+", lambda given: f"{given[1]} {__file__}", line)
+    line = re.sub(r"--against \./\S+", lambda _: f"--against {__file__}", line)
     line = re.sub(r"\$\{\{.+?\}\}|\$\w+", "7", line)
     words = shlex.split(line, comments=True)[1:]
     name, command, rest = cli.resolve_command(click.Context(cli), words)
@@ -235,6 +236,7 @@ RUN = {parameter.opts[0]: parameter for parameter in cli.commands["run"].params 
 
 def test_every_key_of_the_file_is_an_option():
     once = {"--details", "--config", "--dry-run", "--seeds", "--repeat", "--junit", "--scenario", "--save-scenario"}
+    once |= {"--kv-binary", "--pd-binary"}
     assert {f"--{key}" for key in IN_FILE} == set(RUN) - once
     assert all(f"`{option.removeprefix('--')}`" in OPTIONS for option in once)
 
