@@ -80,6 +80,7 @@ nav:
       - how-to/explore-docker.md
       - how-to/past-bugs.md
       - how-to/change-feed.md
+      - how-to/backups.md
       - how-to/fuzz.md
       - how-to/lockstep.md
       - how-to/long-runs.md

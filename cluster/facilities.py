@@ -16,6 +16,7 @@ from quorumquake.cluster.api import Cluster, Evidence, OnStep
 from quorumquake.harness.core.stall_bound import Timers
 
 if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none of these
+    from quorumquake.cluster.api.backups import BackupFolder
     from quorumquake.cluster.api.probes import Probes
     from quorumquake.cluster.hosts.inventory.file import HostsFile
     from quorumquake.cluster.hosts.pods.api import Namespace
@@ -49,6 +50,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         timers: returns those of the servers, also before ``start``; the defaults unless the run creates the cluster.
         probes: returns the requests of probes, if the cluster is simulated.
         message_recorder: the relay between the stores, if the run has one.
+        backup_folder: after ``start``, the folder that all stores share, if the run has backups.
     """
 
     meter: Meter | None = None
@@ -71,6 +73,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     timers: Callable[[], Timers] = Timers
     probes: Callable[[], Probes] | None = None
     message_recorder: RecordsMessages | None = None
+    backup_folder: BackupFolder | None = None
 
 
 def facilities_of(cluster: Cluster) -> Facilities:

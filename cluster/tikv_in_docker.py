@@ -28,6 +28,7 @@ from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
 from quorumquake.cluster.hosts.docker import locality, remote
+from quorumquake.cluster.hosts.docker.backup_folder import SharedBackupFolder
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.events import find_events
 from quorumquake.cluster.hosts.docker.helper import try_commands
@@ -36,6 +37,7 @@ from quorumquake.cluster.hosts.docker.images import ensure_images, image_id, run
 from quorumquake.cluster.hosts.docker.logs import ContainerLogs
 from quorumquake.cluster.hosts.docker.memory_plan import MemoryPlan
 from quorumquake.cluster.hosts.docker.objects import (
+    BACKUP_FOLDER,
     FoundCluster,
     create_network,
     find_cluster,
@@ -98,6 +100,7 @@ class DockerCluster(TikvCluster):
         upgrades: upgrades the nodes; None if they cannot be upgraded.
         needs_failpoints: whether ``start`` refuses stores that were built without failpoints.
         needs_relay: whether ``start`` puts ``relay`` between the stores, to disturb or record their messages.
+        backups: the folder that new stores share, if it is enabled before ``start``.
         memory: decides whether the stores load their debug information.
         setup: decides the configuration of new servers.
         keeps_drift: whether clocks may drift even if the stores' lease is too long for that, as a scenario demands.
@@ -124,6 +127,9 @@ class DockerCluster(TikvCluster):
         wish = layout.options.debug_info
         self.memory = MemoryPlan(engine, layout.name, PROGRAMS["tikv"], wish, shares_machine=shares_machine)
         self._stop_s = STOP_S if next_release else stop_timeout_s(layout.options)
+        self.backups = SharedBackupFolder(
+            lambda node: self.hosts[node].state(), lambda: self._disk_folder() / BACKUP_FOLDER
+        )
         self.hosts = {node.name: self._host(node, layout.image(node.role)) for node in layout.nodes}
         self._logs = ContainerLogs(self.hosts, self._remote)
         events = self._remote.find_events if self._remote else partial(find_events, engine, layout.name)
@@ -170,6 +176,7 @@ class DockerCluster(TikvCluster):
             self.relay,
             PdOrders(self.api, self.servers.name_at),
             self._outages,
+            self.backups,
         ]
 
     def set_up_for(self, needs: RunNeeds) -> None:
@@ -218,6 +225,7 @@ class DockerCluster(TikvCluster):
             spec = msgspec.structs.replace(spec, disk=self._disk_folder() / node.name, data=DATA)
         if node.role == "tikv":
             spec = msgspec.structs.replace(spec, image_to_run=self.memory.image_to_run)
+            spec = msgspec.structs.replace(spec, mounts=partial(self.backups.mounts_for, node.name))
         return (remote.RemoteHost if self._remote else DockerHost)(self._engine, self.layout.name, spec)
 
     def _why_no_disks(self) -> str:
@@ -342,6 +350,7 @@ class DockerCluster(TikvCluster):
             timers=Timers if self._origin == "existing" else self.setup.timers,
             failure=lambda: self.relay.failure,
             message_recorder=self.relay if self.needs_relay else None,
+            backup_folder=self.backups.paths,
             postpone_stop=self.postpone_stop,
             save_data=save if self._origin == "for a run" else None,
         )
@@ -467,6 +476,7 @@ class DockerCluster(TikvCluster):
         The helpers and the tunnel would come back if only their containers were removed.
         """
         await self.relay.close()
+        self.backups.close()
         await asyncio.gather(*(host.close() for host in self.hosts.values()))
         if self._remote:
             await asyncio.to_thread(self._remote.disconnect)

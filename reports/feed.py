@@ -33,7 +33,8 @@ def feed_sections(results: Results) -> list[Section]:
     gist = f"{judged:,} of {count(commits, 'commit')} judged ({100 * judged // max(commits, 1)} %)."
     if lags := details["lags_ns"]:
         gist += f" The longest lag was {duration(max(lag for _, lag in lags))}."
-    values = {"summary": _summary(details), "figure": partial(_figure, details) if lags else None}
+    figure = partial(lag_figure, "feed", "the change feed", details)
+    values = {"summary": _summary(details), "figure": figure if lags else None}
     is_open = any(verdict.checker == NAME and verdict.valid is not True for verdict in results.verdicts)
     return [Section(NAME, "Change feed", gist, _TEMPLATE, values, "before faults", is_open)]
 
@@ -49,11 +50,12 @@ def _summary(details: Mapping[str, Any]) -> str:
     )
 
 
-def _figure(details: Mapping[str, Any], faults: Sequence[InjectedFault]) -> Markup:
+def lag_figure(name: str, whose: str, details: Mapping[str, Any], faults: Sequence[InjectedFault]) -> Markup:
+    """Draw ``lags_ns`` of a checker's details below the faults, and its ``totals`` if it has any."""
     import pandas as pd  # noqa: PLC0415 (slow to import; only a report needs it)
 
     lags = details["lags_ns"]
-    totals = dict(details["totals"])
+    totals = dict(details.get("totals", ()))
     end = lags[-1][0]
     kinds = plots.by_kind(faults)
 
@@ -61,7 +63,7 @@ def _figure(details: Mapping[str, Any], faults: Sequence[InjectedFault]) -> Mark
         curves = axes[1:] if kinds else axes
         if kinds:
             plots.draw_faults(axes[0], kinds, end)
-        curves[0].set_title("lag of the feed, in seconds")
+        curves[0].set_title(f"lag of {whose}, in seconds")
         curves[0].plot([time / SECOND for time, _ in lags], [lag / SECOND for _, lag in lags], color=plots.OKAY)
         curves[0].set_ylim(bottom=0)
         if totals:
@@ -70,4 +72,4 @@ def _figure(details: Mapping[str, Any], faults: Sequence[InjectedFault]) -> Mark
         plots.share_time(axes, faults, end, shade=curves)
 
     heights = [height for height in (plots.ROW * len(kinds), 1.5, 1.2 if totals else 0) if height]
-    return plots.figure_of("feed", "Faults and the lag of the change feed over the time of the run", heights, draw)
+    return plots.figure_of(name, f"Faults and the lag of {whose} over the time of the run", heights, draw)

@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
+from quorumquake.checkers.backups.checker import NAME as BACKUPS
 from quorumquake.checkers.bank.columns import OLD_SNAPSHOT, READ
 from quorumquake.checkers.run.coverage import MOST_INFO
 from quorumquake.checkers.run.outline import LongHistory
@@ -23,6 +24,7 @@ from quorumquake.checkers.run.stats import (
 )
 from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.faults import InjectedFault, faults_of
@@ -31,6 +33,7 @@ from quorumquake.harness.history.history import History
 Frame = Any  # a ``pandas.DataFrame``, whose types pyright cannot follow
 Series = Any  # a ``pandas.Series``
 
+BACKUP_LAG: Final = "backup-lag"
 _QUANTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99}
 _STEPS: Final = 300  # points of a curve of balances
 _ACCOUNTS: Final = 24  # accounts that are drawn
@@ -114,6 +117,12 @@ def measure(history: History, seen: Overview) -> dict[str, float]:
     if seen.longest_outage is not None:
         found["unavailable"] = seen.longest_outage.length / SECOND
     return found
+
+
+def measure_lag(results: Results) -> dict[str, float]:
+    """Return the worst lag of the log backup in seconds, as ``BACKUP_LAG``; nothing without backups."""
+    lags = results.details_of(BACKUPS).get("lags_ns")
+    return {BACKUP_LAG: max(lag for _, lag in lags) / SECOND} if lags else {}
 
 
 def _latencies(history: History) -> list[float]:

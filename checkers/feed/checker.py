@@ -237,8 +237,8 @@ class _Reading:
             "events": self._events,
             "snapshots": self._copy.snapshots,
             "endings": dict(self._endings.most_common()),
-            "lags_ns": _thinned(self._lags, 0),
-            "totals": _thinned(self._copy.totals, self._bank_total or 0),
+            "lags_ns": thinned(self._lags, 0),
+            "totals": thinned(self._copy.totals, self._bank_total or 0),
             "expected_total": self._bank_total,
         }
 
@@ -268,7 +268,7 @@ def _all_arrived(commits: int) -> str:
     return f"the change feed delivered {commits:,} of {count(commits, 'commit')}"
 
 
-def _thinned(points: list[tuple[int, int]], usual: int) -> list[list[int]]:
+def thinned(points: list[tuple[int, int]], usual: int) -> list[list[int]]:
     """Return at most ``POINTS`` points of a curve: of each stretch, the one that is furthest from the usual value."""
     step = len(points) // POINTS + 1
     stretches = (points[first : first + step] for first in range(0, len(points), step))

@@ -25,6 +25,11 @@ class _Look(msgspec.Struct, gc=False):
     read: Read | None = None
 
 
+def balance_in(value: str) -> int | None:
+    """Return the balance in the text of an account's record; None if it has none."""
+    return int(match[1]) if (match := _BALANCE.search(value)) else None
+
+
 class Money:
     """The totals of the bank's accounts in the copy. Each epoch has its own accounts, whose keys have a suffix."""
 
@@ -38,10 +43,10 @@ class Money:
     def update(self, key: str, value: str) -> None:
         """Take an account's current record."""
         epoch = key.partition("/")[2]
-        match = _BALANCE.search(value)
-        if value and not match:
+        found = balance_in(value)
+        if value and found is None:
             self._unreadable.add(epoch)
-        balance = int(match[1]) if match else 0
+        balance = found or 0
         if self._balances.get(key, balance) != balance:
             self._in_use.add(epoch)
         self._totals[epoch] += balance - self._balances.get(key, 0)

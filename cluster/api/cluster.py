@@ -8,6 +8,7 @@ from typing import Any, Final, Literal, Protocol, TypeVar
 
 import msgspec
 
+from quorumquake.cluster.api.backups import DISTURB_STORAGE
 from quorumquake.cluster.api.faults import Clocks, Disks, Faults, Leaders, Membership, Network, Processes, Regions
 from quorumquake.cluster.api.inside_stores import CHANGE_SETTINGS, DAMAGE_FILES, SLOW_THREADS
 from quorumquake.cluster.api.store import Store
@@ -93,6 +94,7 @@ WHY_UNLISTED: Final = {
         "it needs --cluster docker, which creates the stores for this run",
     ),
     KEEP_OUTAGES: "it needs a cluster that the run creates: use --cluster sim or --cluster docker",
+    DISTURB_STORAGE: "it needs --backups and --cluster docker",
     REPLACE_NODES: "it needs --cluster docker",
     SET_FAILPOINTS: "it needs --cluster docker, and a TiKV that was built with failpoints",
     HURRY_COMMITS: "it needs a real TiKV with --client client-go, and no --target",

@@ -10,6 +10,7 @@ import functools
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
+from quorumquake.cluster.api.backups import FLUSH_MS, RESOLVE_MS
 from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.cluster.tikv import leases
 from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
@@ -35,6 +36,11 @@ ONE_REPLICA: Final = (
     "too little"
 )
 _FOR_STORM: Final = "a storm needs these values instead of any others"
+_FOR_BACKUPS: Final = {
+    "log-backup.enable": True,
+    "log-backup.max-flush-interval": f"{FLUSH_MS}ms",
+    "log-backup.min-ts-interval": f"{RESOLVE_MS}ms",
+}
 _SMALLEST_INGESTED: Final = "server.snap-min-ingest-size"  # 2 MB by default, which is more than our regions have
 
 
@@ -53,6 +59,7 @@ class RunNeeds(NamedTuple):
         later_version: the tag of a later release that will get the same settings; empty without an upgrade.
         only_new: no known bug may fail the run.
         storm: regions will change many times a second.
+        backups: the stores will back up their keys.
     """
 
     stale_reads: bool = False
@@ -66,6 +73,7 @@ class RunNeeds(NamedTuple):
     later_version: str = ""
     only_new: bool = False
     storm: bool = False
+    backups: bool = False
 
 
 class StoreSetup:
@@ -250,11 +258,15 @@ class StoreSetup:
             found["PD must replace a store's replicas within one outage"] = replacement_timers(self._chosen)
         if self._needs.storm:
             found[_FOR_STORM] = storm_settings(self._chosen, self._needs.seed)
+        if self._needs.backups:
+            found["--backups needs these values instead of any others"] = _FOR_BACKUPS
         if self._avoids_bugs:
             found |= settings_against_bugs(self.version) or settings_against_bugs(last)
-        if not self._options.files_of("tikv"):
-            return found
-        found |= for_open_files(self._chosen, self._find_limits)
+        return found | self._additions_to_file() if self._options.files_of("tikv") else found
+
+    def _additions_to_file(self) -> dict[str, dict[str, Any]]:
+        """Return those of the additions that our own configuration has already."""
+        found = for_open_files(self._chosen, self._find_limits)
         if not self._options.disks:  # such disks are as large as needed
             found |= for_free_space(self._chosen, self._options.kv, self._find_limits)
         if value_at(self._chosen, "storage.api-version") == 2 and self._lacks("storage.enable-ttl"):

@@ -33,11 +33,12 @@ from quorumquake.harness.run.plan import added_workloads, plan_run, spec_of, use
 from quorumquake.reports.console import say
 from quorumquake.reports.live_runs import LiveRuns
 from quorumquake.reports.reach import row_name
+from quorumquake.reports.statistics import BACKUP_LAG
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
 _UNNAMED: Final = ("all",)  # the faults of a file that names none: this very object
 _OF_WORKLOADS: Final = ("workload-opt", "model", "fail-fast")  # options that suit only the workloads of the file
-MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", "throughput")
+MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", "throughput", BACKUP_LAG)
 
 
 class GateFile(msgspec.Struct, forbid_unknown_fields=True):
@@ -320,7 +321,7 @@ def _run_lockstep(trial: LockstepTrial, executor: Executor, live: LiveRuns) -> d
 def _limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
     """Return a run's outcome after checking it against performance limits such as ``p99 < 200ms``.
 
-    A valid outcome fails if a limit is broken, and becomes unknown if a limit on reads was not measured.
+    A valid outcome fails if a limit is broken, and becomes unknown if a limit on reads or backups was not measured.
 
     Known anomalies excuse no broken limit.
     """
@@ -329,9 +330,13 @@ def _limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
         for each in limits
         if each.measure in outcome.measures and not each.holds(outcome.measures[each.measure], each.value)
     ]
-    idle = [each.text for each in limits if each.measure in READ_MEASURES and each.measure not in outcome.measures]
+    idle = [
+        each for each in limits if each.measure in (*READ_MEASURES, BACKUP_LAG) and each.measure not in outcome.measures
+    ]
     if outcome.code == ExitCode.VALID and idle and not broken:
-        summary = f"{idle[0]}, but no such read was measured; see --read-from and --zones"
+        no_read = "no such read was measured; see --read-from and --zones"
+        lack = "the run had no --backups" if idle[0].measure == BACKUP_LAG else no_read
+        summary = f"{idle[0].text}, but {lack}"
         return msgspec.structs.replace(
             outcome, code=ExitCode.UNKNOWN, headline="A limit was not tested", summary=summary
         )

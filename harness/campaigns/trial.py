@@ -31,7 +31,7 @@ from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import judge
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.run_warnings import warnings_of
-from quorumquake.reports.statistics import measure, overview
+from quorumquake.reports.statistics import measure, measure_lag, overview
 from quorumquake.reports.wording import first_finding, headline, incident_summary, incident_words, summary
 
 INTERRUPTED_OUTCOME: Final = RunOutcome(
@@ -94,7 +94,7 @@ class RunTrial(Trial):
             summary=text or summary(results, seen, names_faults=False),
             anomalies=results.anomaly_names(),
             faults=dict(Counter(fault.kind for fault in seen.causes if fault.verified)),
-            measures=measure(finished.history, seen) | measure_reads(reads),
+            measures=measure(finished.history, seen) | measure_reads(reads) | measure_lag(results),
             known=results.known,
             assumed=results.assumptions(),
             reach=results.reach,

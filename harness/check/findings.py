@@ -18,8 +18,9 @@ from quorumquake.reports.wording import leading_first, note_of
 WRONG_DATA: Final = "wrong data"
 # The checkers whose anomalies are not about the data that TiKV gave to the clients.
 _OF_OTHER_MATTERS: Final = frozenset(
-    ("client-anomaly", "client-errors", "client-library", "settling", "progress", "upgrade", "recovery", "placement")
-)
+    ("client-anomaly", "client-errors", "client-library", "settling", "progress", "upgrade", "recovery", "placement",
+     "tikv-backups")
+)  # fmt: skip
 _SUMMARY: Final = 1_000  # characters
 _BACKTRACE: Final = re.compile(r" \[backtrace=.*?(?= \[location=|$)")
 

@@ -179,7 +179,7 @@ OF_RULES: Final = {name: RUN[name] for name in ("record-messages", "broken-rules
 ONLY_IN_ROUNDS: Final = (
     {
         name: RUN[name]
-        for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data")
+        for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data", "backups")
     }
     | OF_RULES
     | SERVERS

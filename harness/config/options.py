@@ -289,6 +289,13 @@ class RunOptions:
     change_feed: bool = check_option(
         False, FLAG, "Follow TiKV's change feed, and check it against what the clients wrote and read.", off=False
     )
+    backups: bool = check_option(
+        False,
+        FLAG,
+        "Let TiKV back up, restore and ingest keys during the run, and check the results. Needs root.",
+        needs=DOCKER,
+        off=False,
+    )
     probes: bool = check_option(
         False, FLAG, "Probe each region beside the workload, and report one that stops serving.", off=False
     )

@@ -36,18 +36,22 @@ def brief(value: bytes | None) -> str:
     """Return the beginning of a value with a hash of all its bytes, or ``ABSENT``."""
     if not value:
         return ABSENT
-    head = value[:HEAD].translate(_READABLE).decode().replace('"', "'")
-    return f"{head}#{hashlib.blake2b(value, digest_size=6).hexdigest()}"
+    return f"{readable_head(value)}#{hashlib.blake2b(value, digest_size=6).hexdigest()}"
 
 
-class _Entry(msgspec.Struct, array_like=True, gc=False, tag=str.lower):
+def readable_head(value: bytes) -> str:
+    """Return the beginning of a value, in characters that JSON need not escape."""
+    return value[:HEAD].translate(_READABLE).decode().replace('"', "'")
+
+
+class Line(msgspec.Struct, array_like=True, gc=False, tag=str.lower):
     """One line of the file: a JSON array that begins with the name of its class in lower case."""
 
 
 # What the clients did.
 
 
-class Attempt(_Entry):
+class Attempt(Line):
     """A transaction is about to commit. Without a later ``Outcome``, the result of the commit is unknown."""
 
     start_ts: int
@@ -55,14 +59,14 @@ class Attempt(_Entry):
     optional: list[str] = []  # keys that it inserted and then deleted, which a client need not send
 
 
-class Outcome(_Entry):
+class Outcome(Line):
     """A commit was acknowledged at ``commit_ts``; if that is 0, it has certainly failed."""
 
     start_ts: int
     commit_ts: int
 
 
-class Read(_Entry):
+class Read(Line):
     """A snapshot had these values, and no other keys in the range. A read of single keys has an empty range."""
 
     ts: int
@@ -71,7 +75,7 @@ class Read(_Entry):
     end: str = ""
 
 
-class SafePoint(_Entry):
+class SafePoint(Line):
     """Garbage collection may have reached ``ts``.
 
     The run records its own safe points before it sets them. Where others may collect, it asks PD between receiving and
@@ -84,7 +88,7 @@ class SafePoint(_Entry):
 # What the subscriber did and received.
 
 
-class Began(_Entry):
+class Began(Line):
     """The copy starts from this snapshot of all keys. It precedes the operations and the subscriptions."""
 
     ts: int
@@ -92,7 +96,7 @@ class Began(_Entry):
     prefix: str
 
 
-class Opened(_Entry):
+class Opened(Line):
     """A subscription asks one store for all commits above ``checkpoint`` in a range of one region."""
 
     subscription: int  # unique in the run
@@ -116,7 +120,7 @@ class Row(msgspec.Struct, array_like=True, gc=False):
     old_value: str = ABSENT
 
 
-class Received(_Entry):
+class Received(Line):
     """A subscription received rows, or else a resolved timestamp."""
 
     subscription: int
@@ -125,14 +129,14 @@ class Received(_Entry):
     resolved_ts: int = 0
 
 
-class Closed(_Entry):
+class Closed(Line):
     """A subscription ended. ``reason`` is a short name, such as ``not-leader`` or ``dropped``."""
 
     subscription: int
     reason: str
 
 
-class Tick(_Entry):
+class Tick(Line):
     """The time of the history, about once a second, with the newest timestamp that PD has given the subscriber."""
 
     time_ns: int
@@ -140,13 +144,13 @@ class Tick(_Entry):
     is_main_phase: bool
 
 
-class Stuck(_Entry):
+class Stuck(Line):
     """The subscriber gave up. The sentence, without a full stop, names the region and the lock, or the error."""
 
     sentence: str
 
 
-class Complete(_Entry):
+class Complete(Line):
     """The subscriber has read its last snapshot. Without this entry, the end of the record may be missing."""
 
 

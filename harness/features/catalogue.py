@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from quorumquake.harness.feature import Feature
+from quorumquake.harness.features.backups.feature import Backups
 from quorumquake.harness.features.broken_rules import BrokenRules
 from quorumquake.harness.features.change_feed.feature import FeedWatch
 from quorumquake.harness.features.client_library import ClientLibrary
@@ -45,6 +46,7 @@ FEATURES: list[type[Feature]] = [
     ColdKeys,
     Settling,  # after the features that add to the final phase, so that no transaction is open
     MvccEvidence,  # before FeedWatch, which records the safe point that is left
+    Backups,  # likewise; its last restore follows Settling, which resolves locks
     FeedWatch,  # after Settling, which resolves locks; before LongValues, so that it records the bytes in the store
     FailFast,
     GiveUp,  # it must see the end of all that belongs to the main phase

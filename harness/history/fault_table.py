@@ -177,6 +177,11 @@ TABLE: Final = (
         KindRow("manifest-damage", "damage_faults", "{nodes} had a damaged manifest {when}",
                 is_grave=True, disk="damages", beyond_assumptions=True),
     ], outage_s=30),
+    NemesisRow("backup-storage", "the folder of --backups is unwritable, full or slow", [
+        KindRow("backup-storage", "storage_faults", "{nodes} could not write backups {when}", spares_servers=True,
+                variants={"full": "{nodes} had no space for backups {when}",
+                          "slow": "{nodes} wrote backups slowly {when}"}),
+    ], is_explored=False, weight=20),
 )  # fmt: skip
 
 _NEMESES: Final = {row.name: row for row in TABLE}

@@ -32,6 +32,7 @@ COLUMNS = "columns.bin"
 JOURNAL = "journal.jsonl"
 LEADERS = "leaders.jsonl"
 FEED = "feed.jsonl"
+BACKUPS = "backups.jsonl"
 PROBES = "probes.jsonl"
 STORM_RECORD = "storm.jsonl"
 REQUESTS = "requests.bin"
@@ -70,6 +71,7 @@ class RunFolder:
         self.journal = path / JOURNAL
         self.leaders = path / LEADERS
         self.feed = path / FEED
+        self.backups = path / BACKUPS
         self.probes = path / PROBES
         self.storm = path / STORM_RECORD
         self.requests = path / REQUESTS

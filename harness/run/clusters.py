@@ -162,6 +162,8 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
         else:
             cluster = DockerCluster.new(servers, "", options.used_library, options.releases[1:])
         cluster.set_up_for(needs_of(options))
+        if options.backups:
+            cluster.backups.enable(shares_machine=cluster.shares_machine)
         cluster.memory.joining = int(needs_setup(options.nemesis, Setup.JOINING_STORE))
         if options.uses_library and not options.uses_raw and cluster.setup.serves_only_raw_keys():
             raise UsageError(f"{servers.files_of('tikv')} {ONLY_RAW_KEYS}")
@@ -190,6 +192,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
         outages=needs_setup(options.nemesis, Setup.IDLE_REGIONS),
         only_new=options.only_new,
         storm=options.workload == STORM,
+        backups=options.backups,
         later_version="".join(options.releases[1:]),
     )
 

@@ -10,6 +10,8 @@ from collections.abc import AsyncIterator
 from quorumquake.cluster.api.probes import Probes
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, backup_process
+from quorumquake.cluster.tikv.clients.client_go.line_process import LineProcess
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.probes import ProbedCluster, open_probes
 from quorumquake.harness.feature import Run
@@ -44,6 +46,15 @@ async def own_probes(run: Run, keys: tuple[bytes, bytes] = (b"", b"")) -> AsyncI
     with run.folder.clients.open("ab") as log:
         async with open_probes(cluster, log) as probes:
             yield probes
+
+
+@contextlib.asynccontextmanager
+async def own_backups(run: Run) -> AsyncIterator[LineProcess[BackupReply]]:
+    """Yield the process that coordinates backups. PD must answer at the start."""
+    assert run.folder is not None
+    with run.folder.clients.open("ab") as log:
+        async with backup_process(run.cluster.pd_addresses, _access_of(run), log) as process:
+            yield process
 
 
 def _access_of(run: Run) -> Access:

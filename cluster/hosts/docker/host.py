@@ -53,6 +53,7 @@ class HostSpec(msgspec.Struct, frozen=True):
         data: the folder within ``volume`` that is on this disk.
         stop_s: from SIGTERM to SIGKILL.
         image_to_run: returns the image that a container gets in place of the given one. It may block.
+        mounts: returns the further mounts of the server, and its tmpfs with their options. It may block.
     """
 
     name: str
@@ -66,6 +67,7 @@ class HostSpec(msgspec.Struct, frozen=True):
     data: str = ""
     stop_s: int = STOP_S
     image_to_run: Callable[[str], str] = str
+    mounts: Callable[[], tuple[list[docker.types.Mount], dict[str, str]]] = lambda: ([], {})
 
 
 class DockerHost:
@@ -198,6 +200,9 @@ class DockerHost:
     def _create_container(self, image: str, predecessor: str) -> None:
         api = self._engine.api
         program, *flags = self._spec.command
+        mounts, tmpfs = self._spec.mounts()
+        if self.disk:  # unlike a bind, this fails if the disk is not mounted: the server would start without its data
+            mounts = [*mounts, docker.types.Mount(self._spec.data, str(self.disk.files.data), "bind")]
         api.create_container(
             image,
             name=self._server,
@@ -210,8 +215,8 @@ class DockerHost:
                 network_mode=f"container:{self._pause}",
                 log_config=docker.types.LogConfig(type="json-file", config=_LOG_OPTIONS),
                 volumes_from=[predecessor] if predecessor else None,
-                # Unlike a bind, this fails if the disk is not mounted: the server would start without its data.
-                mounts=[docker.types.Mount(self._spec.data, str(self.disk.files.data), "bind")] if self.disk else None,
+                mounts=mounts or None,
+                tmpfs=tmpfs or None,
             ),
         )
 

@@ -8,6 +8,7 @@ import hashlib
 import ipaddress
 import os
 import secrets
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -36,6 +37,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 # The disks of nodes are in ROOT/ENGINE/CLUSTER/NODE, where they are found after a crash of the harness. That is outside
 # Docker's own folders, so that the engine never waits for a frozen disk when it removes a container.
 ROOT: Final = Path("/var/lib/quorumquake/disks")
+BACKUP_FOLDER: Final = "backups"  # beside the disks of a cluster
 
 
 class SubnetInUse(EnvironmentFailure):
@@ -189,7 +191,7 @@ def clusters_with_disks(engine: Engine) -> list[str]:
 
 @contextlib.contextmanager
 def removing_disks(engine: Engine, cluster: str) -> Iterator[list[str]]:
-    """Thaw the disks of a cluster, let the block remove its containers, then remove the disks. Blocks.
+    """Thaw the disks of a cluster, let the block remove its containers, then remove the disks and backups. Blocks.
 
     Yields the folders of the disks.
 
@@ -201,13 +203,15 @@ def removing_disks(engine: Engine, cluster: str) -> Iterator[list[str]]:
         return
     if os.geteuid() != 0:
         raise EnvironmentFailure(f"the cluster {cluster!r} has disks, and {why_no_disks()}: remove it as root")
-    disks = [LoopDisk(each) for each in sorted(folder.glob("*"))]
+    disks = [LoopDisk(each) for each in sorted(folder.glob("*")) if each.name != BACKUP_FOLDER]
     try:
         for disk in disks:
             disk.thaw()
         yield [str(disk.folder) for disk in disks]
         for disk in disks:
             disk.remove()
+        with contextlib.suppress(FileNotFoundError):
+            shutil.rmtree(folder / BACKUP_FOLDER)
         with contextlib.suppress(FileNotFoundError):
             folder.rmdir()
     except OSError as error:

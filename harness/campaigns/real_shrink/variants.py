@@ -36,7 +36,7 @@ _INHERITED: Final = (
     *("seed", "concurrency", "rate", "workload-opt", "nemesis-interval", "lease-step", "upgrade-to"),
     *("locks", "commit", "read-from", "staleness", "value-size", "deep", "vary-settings", "api-version"),
     *("model", "readback", "change-feed", "probes", "client-anomalies", "zones", "round-trips", "client-zone"),
-    "record-messages",
+    *("record-messages", "backups"),
     *CLIENT,  # a stored run has only placeholders for commands
 )
 # The ways of transactions that ``mixed`` stands for, the plainest first.

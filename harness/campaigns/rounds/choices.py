@@ -74,7 +74,7 @@ def usual_nemeses() -> tuple[str, ...]:
 
 def possible_workloads(given: Mapping[str, Any], lacking: Sequence[Any], nemeses: Sequence[str]) -> list[str]:
     """Return the workloads to draw from, each repeated according to its weight."""
-    asks_for_transactions = any(name in given for name in OF_TRANSACTIONS if name != "value-size")
+    asks_for_transactions = any(name in given for name in (*OF_TRANSACTIONS, "backups") if name != "value-size")
     raw = [RAW] if nemeses_for(RAW, nemeses) and not asks_for_transactions else []
     return [name for name in (*WORKLOADS, WEAK_READS, *raw) if name not in lacking]
 

@@ -25,6 +25,7 @@ from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.nemesis.network_faults import ZoneLoss
 from quorumquake.nemesis.registry import NemesisOption, expand, select, why_unavailable
+from quorumquake.nemesis.storage_faults import StorageFault
 
 
 class EngineSurvey(msgspec.Struct, frozen=True):
@@ -62,7 +63,8 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
         plan.cluster.setup.version = version
     notes = list(notes_of([plan.cluster]))
     of_labels = (ZoneLoss.kind,) if spec.docker.topology else ()
-    wanted = sample.given.get("nemesis", (*usual_nemeses(), *of_labels, *reserved_nemeses()))
+    of_backups = (StorageFault.kind,) if spec.backups else ()
+    wanted = sample.given.get("nemesis", (*usual_nemeses(), *of_labels, *of_backups, *reserved_nemeses()))
     offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
     if "nemesis" in sample.given:
         select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available

@@ -9,8 +9,8 @@ from typing import Any, Final, Protocol
 
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.feed import ChangeFeed
+from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.core.feed import SafePoint
-from quorumquake.harness.features.change_feed.record import FeedRecord
 
 PAGE: Final = 128  # keys in one read of a snapshot
 

@@ -13,52 +13,36 @@ from quorumquake.checkers.kinds import BANK
 from quorumquake.checkers.shipped.feed_panics import feed_panic_notes
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.commit_record.feature import RecordsCommits
+from quorumquake.harness.commit_record.record import FeedRecord, read_lines
+from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, each, later, phases
-from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section, Workload
+from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import BackgroundTask, CheckCase, Feature, Phase, Settings
+from quorumquake.harness.feature import BackgroundTask, CheckCase, Phase
 from quorumquake.harness.features.change_feed.connection import FeedConnection, FeedStore
-from quorumquake.harness.features.change_feed.record import FeedRecord, SharedFile, read_lines
 from quorumquake.harness.features.change_feed.service_safe_point import NOTE, ServiceSafePoint
-from quorumquake.harness.features.change_feed.store import RecordedStore, Recording
 from quorumquake.harness.features.change_feed.subscriber import Subscriber
 from quorumquake.harness.history.run_folder import FEED, RunFolder
-from quorumquake.harness.tested_system import system_of
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
 POLL_NS: Final = 100 * MILLISECOND
 
 
-class FeedWatch(Feature):
+class FeedWatch(RecordsCommits):
     """Follows the change feed with a client of its own. The feed adds no operation to the history."""
 
-    def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        super().__init__(spec, settings)
-        self._subscriber: Subscriber | None = None  # only in the harness
-        self._file: SharedFile | None = None
-        self._path = ""
+    option = "--change-feed"
+    _subscriber: Subscriber | None = None  # only in the harness
 
     # The plan.
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
         return spec.change_feed
-
-    def refuse(self, workload: Workload) -> None:
-        spec = self.spec
-        system_of(spec).require_tikv("--change-feed")
-        if not traits_of(workload).has_transactions:
-            raise UsageError(f"--change-feed is for transactions, and the workload {spec.workload} has none")
-        if "pipelined" in (spec.commit, *(op.modes.get("commit") for op in spec.operations or ())):
-            raise UsageError("--change-feed does not work with --commit pipelined, which TiCDC does not support")
-        if spec.uses_library and spec.client == "tikv-client":
-            raise UsageError(f"--change-feed does not work with {spec.client}; add --client client-go")
-        if not prefix_of(workload):
-            raise UsageError(f"--change-feed follows the keys below qq/WORKLOAD/RUN/, and {spec.workload} has others")
 
     def notes(self) -> list[str]:
         return feed_panic_notes(self.spec.releases) if self.spec.cluster_choice.owned else [NOTE]
@@ -90,9 +74,7 @@ class FeedWatch(Feature):
     def _open_record(self) -> Callable[[bytes], None]:
         if self.run.folder is None:
             return self.run.attach(FEED).append
-        self._path = str(self.run.folder.feed.absolute())
-        self._file = SharedFile(self._path)
-        return self._file.append
+        return self.open_file(self.run.folder.feed)
 
     async def _connect(self, stack: contextlib.AsyncExitStack) -> Store:
         """Return a client that uses neither the processes nor the proxy of the workload's clients."""
@@ -123,34 +105,8 @@ class FeedWatch(Feature):
             return phases(generator, each(lambda ctx: None if subscriber.finish() else later(ctx, ctx.time + POLL_NS)))
         return Modified(generator, note_end) if phase == "main" else generator
 
-    def limit_safe_point(self, ts: int) -> int:
-        recording = self._recording(None)
-        try:
-            return recording.admit_safe_point(ts) if recording else ts
-        except OSError:  # the checker would trust reads below a safe point that is not recorded
-            return 0
-
-    def close(self) -> None:
-        if self._file is not None:
-            self._file.close()
-
-    # The clients.
-
-    def client_context(self, process: int) -> tuple[str, str, int, int] | None:
-        if self.run.workers is None or (recording := self._recording(None)) is None:
-            return None
-        return self._path, recording.record.prefix.decode("latin-1"), recording.began_ts, recording.garbage_limit
-
-    def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
-        return cast("Store", RecordedStore(store, lambda: self._recording(context())))
-
-    def _recording(self, context: tuple[str, str, int, int] | None) -> Recording | None:
-        """Return how to record now: as the subscriber says, or in a client process as its ``client_context`` says."""
-        if context is None:
-            return self._subscriber.recording() if self._subscriber else None
-        path, prefix, began_ts, garbage_limit = context
-        self._file = self._file or SharedFile(path)
-        return Recording(FeedRecord(prefix.encode("latin-1"), self._file.append), began_ts, garbage_limit)
+    def recording(self) -> Recording | None:
+        return self._subscriber.recording() if self._subscriber else None
 
     # The check and the report.
 

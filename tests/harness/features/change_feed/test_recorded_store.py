@@ -8,9 +8,9 @@ import pytest
 from quorumquake.cluster.api.errors import Aborted, Undetermined, WriteConflict
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.sim.client import SimTxn
+from quorumquake.harness.commit_record.record import FeedRecord, SharedFile
+from quorumquake.harness.commit_record.store import MOST_KEYS, RecordedStore, Recording
 from quorumquake.harness.core.feed import ABSENT, END, Attempt, Entry, Outcome, Read, SafePoint, brief
-from quorumquake.harness.features.change_feed.record import FeedRecord, SharedFile
-from quorumquake.harness.features.change_feed.store import MOST_KEYS, RecordedStore, Recording
 from tests.harness.features.change_feed.bed import PREFIX, on_cluster, write
 
 VALUE = brief(b"1")

@@ -1,10 +1,11 @@
-// Program client-go does all the work of quorumquake that needs Go. Its options choose one of six modes:
+// Program client-go does all the work of quorumquake that needs Go. Its options choose one of seven modes:
 //
 //   - Without one of the others, it is the driver of the official Go client (package driver). It also has the tap.
 //   - With -fuzz, it carries out the programs of `quorumquake fuzz` (package fuzz).
 //   - With -single, it sends the programs of single requests (package single).
 //   - With -records, it prints the MVCC records of some keys (package records).
 //   - With -probe, it sends single requests to single servers (package probe).
+//   - With -backups, it coordinates backups, restores and ingests (package backups).
 //   - With the only argument -relay, it is the relay of Raft messages (package relay).
 //
 // The packages share no global: this one makes what they have in common, and passes it to them.
@@ -26,6 +27,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"quorumquake.invalid/client-go/access"
+	"quorumquake.invalid/client-go/backups"
 	"quorumquake.invalid/client-go/driver"
 	"quorumquake.invalid/client-go/faults"
 	"quorumquake.invalid/client-go/fuzz"
@@ -68,6 +70,8 @@ func main() {
 		}
 	case o.probes:
 		err = probe.Serve(polledInput(), out, o.pd(), o.settings)
+	case o.backsUp:
+		err = backups.Serve(polledInput(), out, o.pd(), o.settings)
 	default:
 		err = drive(o, out)
 	}

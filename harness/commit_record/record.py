@@ -1,4 +1,4 @@
-"""Appends entries to ``feed.jsonl``, from the harness and from each client process."""
+"""Appends entries to ``feed.jsonl`` or ``backups.jsonl``, from the harness and from each client process."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from quorumquake.harness.core.feed import END, Entry, Read, brief, key_text
+from quorumquake.harness.core.feed import END, Line, Read, brief, key_text
 from quorumquake.harness.history.run_folder import open_regular
 
 Pairs = Iterable[tuple[bytes, bytes | None]]
@@ -50,7 +50,7 @@ class FeedRecord:
         self.end = prefix[:-1] + b"0"  # "0" follows "/"
         self._append = append
 
-    def add(self, entry: Entry) -> None:
+    def add(self, entry: Line) -> None:
         """Append an entry. Raises OSError."""
         self._append(msgspec.json.encode(entry) + b"\n")
 

@@ -9,9 +9,9 @@ from typing import Any, Final, NamedTuple
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import Aborted, RefusedByServer, StoreError
 from quorumquake.cluster.api.layer import Layer
+from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.core.feed import Attempt, Outcome, SafePoint
 from quorumquake.harness.core.op import WEAK_READS
-from quorumquake.harness.features.change_feed.record import FeedRecord
 
 MOST_KEYS: Final = 256  # recorded for one transaction or snapshot; some workloads read all they wrote, again and again
 
@@ -31,7 +31,7 @@ class Recording(NamedTuple):
 
 
 class RecordedStore(Layer):
-    """A ``Store`` that records what passes it. ``recording`` returns None while the feed is not followed."""
+    """A ``Store`` that records what passes it. ``recording`` returns None while nothing is recorded."""
 
     def __init__(self, inner: Store, recording: Callable[[], Recording | None]) -> None:
         super().__init__(inner)
@@ -55,12 +55,12 @@ class RecordedStore(Layer):
         return RecordedReads(snapshot, recording, certain_ts) if recording and not is_weak else snapshot
 
     async def collect_garbage(self, safe_point: int) -> int:
-        """Collect the old versions that the subscriber no longer needs; return the safe point in force."""
+        """Collect the old versions that the recording feature no longer needs; return the safe point in force."""
         if recording := self._recording():
             try:
                 safe_point = recording.admit_safe_point(safe_point)
             except OSError as error:
-                raise RefusedByServer(f"cannot record the safe point for --change-feed: {error.strerror}") from None
+                raise RefusedByServer(f"cannot record the safe point: {error.strerror}") from None
         return await self.inner.collect_garbage(safe_point)
 
 
@@ -164,7 +164,7 @@ class RecordedTxn(RecordedReads):
             self._record.add(Attempt(start_ts, writes, list(undone)))
         except OSError as error:
             await self.inner.rollback()
-            raise Aborted(f"cannot record the commit for --change-feed: {error.strerror}") from None
+            raise Aborted(f"cannot record the commit: {error.strerror}") from None
         try:
             commit_ts = await self.inner.commit()
         except StoreError as error:

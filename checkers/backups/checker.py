@@ -1,0 +1,145 @@
+"""The checker ``backups``. It keeps the whole record in memory, because an outcome can come long after its commit."""
+
+from __future__ import annotations
+
+from codecs import BOM_UTF8
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from quorumquake.checkers.backups.commits import Commits
+from quorumquake.checkers.backups.copies import CopyCheck
+from quorumquake.checkers.backups.log import LogCheck
+from quorumquake.checkers.evidence import FoundAnomalies
+from quorumquake.checkers.feed.checker import thinned
+from quorumquake.checkers.feed.copy import balance_in
+from quorumquake.checkers.invariants import MEASURED
+from quorumquake.harness.core import backups
+from quorumquake.harness.core.feed import Attempt, Began, Complete, Stuck
+from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
+from quorumquake.harness.core.text import count, instant, printable
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.history.run_folder import BACKUPS, RunFolder, open_regular
+
+T = TypeVar("T")
+
+NAME: Final = "tikv-backups"
+_LISTED: Final = 20  # restores, failures and pauses in the results
+
+
+class BackupChecker:
+    """Checks TiKV's log backup, backups, restores and ingests. For the bank it also counts the money."""
+
+    name = NAME
+
+    def __init__(self, folder: RunFolder | None, *, is_bank: bool = False) -> None:
+        self._folder = folder
+        self._is_bank = is_bank
+
+    def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
+        """Return the verdict. It is unknown if the record is damaged, because a lost line can look like an anomaly."""
+        del history, context
+        if self._folder is None:
+            return Verdict(NAME, "unknown", note=f"the history was given without its {BACKUPS}")
+        try:
+            with open_regular(self._folder.backups) as file:
+                return judge(_decoded(file), is_bank=self._is_bank)
+        except OSError as error:
+            return Verdict(NAME, "unknown", note=f"{BACKUPS} cannot be read: {error.strerror or error}")
+        except ValueError as error:
+            return Verdict(NAME, "unknown", note=f"{BACKUPS} is damaged: {error}")
+
+
+def _decoded(lines: Iterable[bytes]) -> list[backups.Entry]:
+    """Return the entries, without a last line that a kill has cut short. Raises ValueError."""
+    decode = msgspec.json.Decoder(backups.Entry).decode
+    entries = []
+    for number, line in enumerate(lines, start=1):
+        try:
+            entries += [] if line.isspace() else [decode(line.removeprefix(BOM_UTF8))]
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            if line.endswith(b"\n"):
+                raise ValueError(f"line {number:,}: {error}") from None
+    return entries
+
+
+def _all(kind: type[T], entries: Iterable[object]) -> list[T]:
+    return [each for each in entries if isinstance(each, kind)]
+
+
+def judge(entries: Sequence[backups.Entry], *, is_bank: bool = False) -> Verdict:
+    """Return the verdict on a record."""
+    stuck = next((printable(each.sentence, 500) for each in _all(Stuck, entries)), "")
+    if not (began := _all(Began, entries)):
+        return Verdict(NAME, "unknown", note=stuck or "the coordinator of the backups never began")
+    found = FoundAnomalies()
+    commits = Commits(began[0], entries)
+    if len(commits.txns) < len(_all(Attempt, entries)):
+        return Verdict(NAME, "unknown", note="two transactions have the same start_ts, so their writes are unclear")
+    log = LogCheck(commits, entries, found)
+    copies = CopyCheck(commits, found)
+    for summed in _all(backups.Summed, entries):
+        copies.check_sums(summed)
+    for restored in _all(backups.Restored, entries):
+        copies.check_restore(restored, log.missing)
+    for read in _all(backups.Found, entries):
+        copies.check_ingests(_all(backups.Ingested, entries), read)
+    doubt = stuck or _why_incomplete(entries, commits, log, copies)
+    details = _details(entries, commits, log, copies, is_bank=is_bank)
+    if not doubt and not found.counts:
+        details[MEASURED] = _summary(details)
+    return found.verdict(NAME, doubt, details=details)
+
+
+def _why_incomplete(entries: Sequence[backups.Entry], commits: Commits, log: LogCheck, copies: CopyCheck) -> str:
+    if not _all(Complete, entries) or not copies.judged["restore"]:
+        return "the record of the backups ends before its last restore"
+    if copies.unjudged:
+        return f"{count(copies.unjudged, 'backup or restore', 'backups or restores')} depended on an unknown commit"
+    if not commits.versions:
+        return "no transaction committed, so the backups had nothing to save"
+    due = sum(each.commit_ts <= log.checkpoint for each in commits.versions)
+    return "" if 0 < due <= log.judged else "the checkpoints of the log backup did not cover all commits"
+
+
+def _details(
+    entries: Sequence[backups.Entry], commits: Commits, log: LogCheck, copies: CopyCheck, *, is_bank: bool
+) -> dict[str, Any]:
+    failures = _all(backups.Failed, entries)
+    restores = sorted(_all(backups.Restored, entries), key=lambda each: each.ts)
+    return {
+        "writes": len(commits.versions),
+        "judged_writes": log.judged,
+        "missing_writes": len(log.missing),
+        "stored_later": log.stored_later(),
+        "checkpoints": len(_all(backups.Announced, entries)),
+        "judged": dict(copies.judged),
+        "failed": dict(Counter(each.what for each in failures)),
+        "ingests": dict(Counter(each.outcome for each in _all(backups.Ingested, entries))),
+        "errors": [[each.time_ns, each.what, printable(each.error, 300)] for each in failures[:_LISTED]],
+        "pauses": [[each.time_ns, printable(each.reason, 300)] for each in _all(backups.Paused, entries)[:_LISTED]],
+        "restores": [_restore(each, log, is_bank=is_bank) for each in restores[-_LISTED:]],
+        "lags_ns": thinned(log.lags, 0),
+    }
+
+
+def _restore(restored: backups.Restored, log: LogCheck, *, is_bank: bool) -> dict[str, int]:
+    """Return what the first replica of each region had."""
+    values = {key: value for view in reversed(restored.views) for key, value in view.values.items()}
+    balances = [balance for balance in map(balance_in, values.values()) if balance is not None]
+    money = {"accounts": len(balances), "total": sum(balances)} if is_bank else {}
+    return {"ts": restored.ts, "time_ns": log.time_of(restored.ts), "keys": len(values), **money}
+
+
+def restore_text(restore: dict[str, int]) -> str:
+    """Return what a restore gave; for the bank, in money."""
+    when = f"restored to {instant(restore['time_ns'])}"
+    if "total" in restore:
+        return f"{when}: {count(restore['accounts'], 'account')} with a total of {restore['total']:,}"
+    return f"{when}: {count(restore['keys'], 'key')}"
+
+
+def _summary(details: dict[str, Any]) -> str:
+    return f"the log backup has {count(details['judged_writes'], 'write')}; {restore_text(details['restores'][-1])}"

@@ -1,0 +1,130 @@
+"""Compares backups, checksums, restored ranges and ingested keys with the commits."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import reduce
+from operator import xor
+
+from quorumquake.checkers.backups.commits import Commits, Version
+from quorumquake.checkers.backups.log import keys_text
+from quorumquake.checkers.evidence import FoundAnomalies
+from quorumquake.checkers.feed.findings import shown
+from quorumquake.checkers.progress.checker import add_timed
+from quorumquake.harness.core.backups import Found, Ingested, Restored, Sum, Summed, View, crc64, crc_and_size
+from quorumquake.harness.core.feed import ABSENT
+from quorumquake.harness.core.text import count, instant, listed, printable
+
+
+class CopyCheck:
+    """Judges one entry at a time.
+
+    Attributes:
+        judged: how many were compared, by ``Summed.what``, or as ``restore`` or ``ingest``.
+        unjudged: how many differ only in keys whose commits have no known outcome.
+    """
+
+    def __init__(self, commits: Commits, found: FoundAnomalies) -> None:
+        self._commits = commits
+        self._found = found
+        self.judged: Counter[str] = Counter()
+        self.unjudged = 0
+
+    def _report(self, name: str, text: str, time_ns: int) -> None:
+        add_timed(self._found, name, text, time_ns, time_ns)
+
+    def check_sums(self, summed: Summed) -> None:
+        """Compare the checksum, the count and the size of each range of a backup, or of the coprocessor."""
+        commits = self._commits
+        values = commits.changes(summed.since, summed.ts) if summed.since else commits.state(summed.ts)
+        unclear = commits.unclear_keys(summed.ts, summed.since)
+        wrong = [(each, due) for each in summed.sums if (due := self._sum_of(values, each)) != _figures(each)]
+        certain = [(each, due) for each, due in wrong if not any(each.start <= key < each.end for key in unclear)]
+        if wrong and not certain:
+            self.unjudged += 1
+            return
+        self.judged[summed.what] += 1
+        for each, (crc, keys, size) in certain[:1]:
+            what = f"the {summed.what}" + (f" since {summed.since}" if summed.since else "")
+            text = (
+                f"{what} at {summed.ts} differs from the commits on {printable(each.store)}. For "
+                f"{keys_text(each.start, each.end)} it has {count(each.count, 'key')}, {each.size:,} bytes and the CRC "
+                f"{each.crc:016x}; the commits give {keys:,}, {size:,} and {crc:016x}."
+            )
+            self._report("wrong-checksum" if summed.what == "checksum" else "backup-differs", text, summed.time_ns)
+
+    def _sum_of(self, values: Mapping[str, str], within: Sum) -> tuple[int, int, int]:
+        """Return the checksum that TiKV owes. A delete counts as its key with an empty value."""
+        crcs, total = [], 0
+        for text, value in values.items():
+            if within.start <= text < within.end:
+                key = (self._commits.began.prefix + text).encode("latin-1")
+                crc, size = crc_and_size(value) if value != ABSENT else (crc64(key), 0)
+                crcs.append(crc)
+                total += len(key) + size
+        return reduce(xor, crcs, 0), len(crcs), total
+
+    def check_restore(self, restored: Restored, missing: Iterable[Version]) -> None:
+        """Compare each replica with the commits. The writes that are ``missing`` from the log are reported already."""
+        state = self._commits.state(restored.ts)
+        reported = {each.key for each in missing if restored.since < each.commit_ts <= restored.ts}
+        unclear = self._commits.unclear_keys(restored.ts)
+        differences = [(view, key) for view in restored.views for key in _differences(view, state, reported)]
+        certain = [(view, key) for view, key in differences if key not in unclear]
+        if differences and not certain:
+            self.unjudged += 1
+            return
+        self.judged["restore"] += 1
+        for view, key in certain[:1]:
+            text = (
+                f"the restore to {restored.ts} differs from the commits in "
+                f"{count(len({key for _, key in certain}), 'key')}. On {_stores(view)}, key {printable(key)} has "
+                f"{shown(view.values.get(key, ABSENT))} instead of {shown(state.get(key, ABSENT))}. The backups "
+                f"reached to {restored.since}, and the log gave the rest."
+            )
+            self._report("restore-differs", text, restored.time_ns)
+
+    def check_ingests(self, requests: Sequence[Ingested], found: Found) -> None:
+        """Require each request to have taken effect on all replicas or on none, as its outcome says."""
+        seen = {key for view in found.views for key in view.values}
+        effective = [each for each in requests if each.outcome == "ok" or _took_effect(each, seen)]
+        due = {key: value for each in effective for key, value in each.values.items()}
+        origins = {key: each for each in requests for key in each.values}
+        self.judged["ingest"] += sum(bool(each.values) for each in requests)
+        reported: set[int] = set()
+        differences = [(view, key) for view in found.views for key in _differences(view, due, ())]
+        for view, key in differences:
+            request = origins.get(key)
+            if (time_ns := request.time_ns if request else found.time_ns) in reported:
+                continue
+            reported.add(time_ns)
+            text = (
+                f"the ingested key {printable(key)} has {shown(view.values.get(key, ABSENT))} instead of "
+                f"{shown(due.get(key, ABSENT))} on {_stores(view)}. {_origin(request)}."
+            )
+            self._report("ingest-differs", text, time_ns)
+
+
+def _figures(each: Sum) -> tuple[int, int, int]:
+    return each.crc, each.count, each.size
+
+
+def _differences(view: View, due: Mapping[str, str], excused: Collection[str]) -> list[str]:
+    owed = {key: value for key, value in due.items() if view.start <= key < view.end}
+    return sorted({key for key, _ in owed.items() ^ view.values.items() if key not in excused})
+
+
+def _stores(view: View) -> str:
+    return listed([printable(each) for each in view.stores])
+
+
+def _took_effect(request: Ingested, seen: Collection[str]) -> bool:
+    return request.outcome == "unknown" and any(key in seen for key in request.values)
+
+
+def _origin(request: Ingested | None) -> str:
+    if request is None:
+        return "No request had that key"
+    outcome = {"ok": "succeeded", "refused": "was refused", "unknown": "got no answer, but took effect"}
+    return f"Its request at {instant(request.time_ns)} {outcome[request.outcome]}"

@@ -1,0 +1,176 @@
+"""Judges the log backup: up to an announced checkpoint, its files must have exactly the commits."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import Final
+
+from quorumquake.checkers.backups.commits import COMMIT_TS, Commits, Version
+from quorumquake.checkers.evidence import FoundAnomalies
+from quorumquake.checkers.feed.findings import shown
+from quorumquake.checkers.progress.checker import add_timed
+from quorumquake.harness.core.backups import POLL_MS, Announced, Entry, Flushed, Span, StoredRow, Waited
+from quorumquake.harness.core.feed import ABSENT, END, Tick
+from quorumquake.harness.core.text import count, printable
+
+MISSING: Final = "log-backup-missing-write"
+
+_TS: Final = attrgetter("ts")
+
+
+def keys_text(start: str, end: str) -> str:
+    """Return a range of the record for a sentence."""
+    bounds = [f"from {printable(start)}"] * bool(start) + [f"below {printable(end)}"] * (end != END)
+    return f"the keys {' and '.join(bounds)}" if bounds else "all keys"
+
+
+class LogCheck:
+    """Reads the entries of the log backup in their order. Creating it also completes and closes ``commits``.
+
+    Attributes:
+        checkpoint: the last one that covered all keys.
+        judged: how many writes an announced checkpoint has covered.
+        missing: those of them that the files lacked at that moment.
+        lags: at each tick, its time and how long ago PD gave out the oldest timestamp above the checkpoint.
+    """
+
+    def __init__(self, commits: Commits, entries: Sequence[Entry], found: FoundAnomalies) -> None:
+        self._commits = commits
+        self._found = found
+        self.checkpoint = commits.began.ts
+        self.judged = 0
+        self.missing: list[Version] = []
+        self.lags: list[tuple[int, int]] = []
+        self._stored: set[tuple[str, int]] = set()  # the key and start_ts of each commit record with its value
+        self._lacks_value: set[tuple[str, int]] = set()
+        self._long_values: set[tuple[str, int]] = set()
+        self._refuted: set[int] = set()  # the start_ts of each transaction with a reported row
+        self._due: list[Version] = []  # unjudged, although the checkpoint of some range has passed them
+        self._taken = 0  # of ``commits.versions``
+        self._slowest: Span | None = None
+        self._calm: list[Waited] = []
+        self._ticks: list[Tick] = []
+        self._adopt([row for each in entries if isinstance(each, Flushed) for row in each.rows])
+        handlers = {Flushed: self._store, Announced: self._announce, Waited: self._wait, Tick: self._tick}
+        for entry in entries:
+            if handle := handlers.get(type(entry)):
+                handle(entry)
+
+    def _adopt(self, rows: Sequence[StoredRow]) -> None:
+        long_values = {(row.key, row.start_ts): row.value for row in rows if row.kind == "value"}
+        for row in rows:
+            if row.kind != "value":
+                self._commits.adopt(row, row.value or long_values.get((row.key, row.start_ts), ABSENT))
+        self._commits.close()
+
+    def _report(self, name: str, text: str, time_ns: int) -> None:
+        add_timed(self._found, name, text, time_ns, time_ns)
+
+    # No more than the commits.
+
+    def _store(self, flush: Flushed) -> None:
+        if flush.damage:
+            text = f"a restore would refuse the files of {printable(flush.file)}: {printable(flush.damage, 300)}."
+            self._report("log-backup-damaged-file", text, flush.time_ns)
+        for row in flush.rows:
+            write = row.key, row.start_ts
+            if row.kind == "value":
+                self._long_values.add(write)
+            elif row.kind == "put" and row.value == ABSENT:
+                self._lacks_value.add(write)
+            else:
+                self._stored.add(write)
+            if (fault := self._fault_of(row)) and row.start_ts not in self._refuted:
+                self._refuted.add(row.start_ts)
+                committed = f", committed at {row.commit_ts}" if row.commit_ts else ""
+                text = f"the log backup has a {row.kind} of key {row.key} (start_ts {row.start_ts}{committed})"
+                self._report(fault[0], f"{text}, but {fault[1]}. The file is {printable(flush.file)}.", flush.time_ns)
+
+    def _fault_of(self, row: StoredRow) -> tuple[str, str] | None:
+        """Return the anomaly of a row, and the objection. Long values of aborted transactions are no fault."""
+        txn = self._commits.txns.get(row.start_ts)
+        written = txn.writes.get(row.key) if txn else None
+        if row.kind == "value":
+            is_wrong = bool(txn and txn.commit_ts) and written not in (None, row.value)
+        elif row.commit_ts <= self._commits.began.ts or (txn and row.kind == "delete" and row.key in txn.optional):
+            return None
+        elif txn is None or written is None:
+            return "log-backup-phantom-write", "no client wrote that"
+        elif not txn.commit_ts:
+            return "log-backup-phantom-write", "that transaction did not commit then"
+        elif txn.commit_ts != row.commit_ts:
+            return "log-backup-wrong-write", f"that transaction committed at {txn.commit_ts}"
+        else:
+            is_wrong = (row.kind == "delete") != (written == ABSENT) or row.value not in (ABSENT, written)
+        objection = f"with {shown(row.value)}, and the transaction wrote {shown(written or ABSENT)}"
+        return ("log-backup-wrong-write", objection) if is_wrong else None
+
+    # No less than the commits.
+
+    def _announce(self, announced: Announced) -> None:
+        spans = announced.spans
+        versions = self._commits.versions
+        taken = max(self._taken, bisect_right(versions, max(span.ts for span in spans), key=COMMIT_TS))
+        waiting, self._due, self._taken = self._due + versions[self._taken : taken], [], taken
+        lacking: defaultdict[Span, list[Version]] = defaultdict(list)
+        for version in waiting:
+            span = spans[bisect_right(spans, version.key, key=attrgetter("start")) - 1]
+            if version.commit_ts > span.ts or not span.start <= version.key < span.end:
+                self._due.append(version)
+                continue
+            self.judged += 1
+            write = version.key, version.start_ts
+            if write not in self._stored and not (write in self._lacks_value and write in self._long_values):
+                lacking[span].append(version)
+        for span, writes in lacking.items():
+            self._report_missing(span, writes, announced.time_ns)
+        self._slowest = min(spans, key=_TS)
+        if self._slowest.ts > self.checkpoint:
+            self.checkpoint = self._slowest.ts
+            self._calm.clear()
+
+    def _report_missing(self, span: Span, writes: Sequence[Version], time_ns: int) -> None:
+        self.missing += writes
+        first = writes[0]
+        lack = " has its commit record there, but not its value" * ((first.key, first.start_ts) in self._lacks_value)
+        text = (
+            f"the store {printable(span.store)} announced a checkpoint of the log backup before it had stored "
+            f"{count(len(writes), 'write')}. It announced {span.ts} for {keys_text(span.start, span.end)}. "
+            f"The first, {first},{lack or ' is in no file'}."
+        )
+        add_timed(self._found, MISSING, text, self.time_of(first.commit_ts), time_ns)
+
+    def stored_later(self) -> int:
+        """Return how many of the missing writes a later flush has stored."""
+        whole = self._stored | (self._lacks_value & self._long_values)
+        return sum((each.key, each.start_ts) in whole for each in self.missing)
+
+    # Progress.
+
+    def _wait(self, waited: Waited) -> None:
+        if waited.obstacle:
+            self._calm.clear()
+            return
+        self._calm.append(waited)
+        if self._slowest and len(self._calm) == waited.bound_ms // POLL_MS + 1:
+            where = keys_text(self._slowest.start, self._slowest.end)
+            text = (
+                f"the checkpoint of the log backup stood at {self.checkpoint} for {where}. After the faults it did "
+                f"not move for {waited.bound_ms // 1000} s, although the task was not paused, each region answered, "
+                "and no lock was left."
+            )
+            add_timed(self._found, "stalled-checkpoint", text, self._calm[0].time_ns, waited.time_ns)
+
+    def _tick(self, tick: Tick) -> None:
+        ticks = self._ticks
+        ticks.append(tick)
+        above = bisect_right(ticks, self.checkpoint, key=_TS)
+        self.lags.append((tick.time_ns, tick.time_ns - ticks[above].time_ns if above < len(ticks) else 0))
+
+    def time_of(self, ts: int) -> int:
+        """Return about when PD gave out a timestamp, in ns of the history."""
+        later = bisect_right(self._ticks, ts, key=_TS)
+        return self._ticks[later - 1].time_ns if later else 0

@@ -1,0 +1,90 @@
+"""The base of features for which all clients record their commits in one file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, ClassVar, cast
+
+from quorumquake.cluster.api import Store
+from quorumquake.harness.commit_record.record import FeedRecord, SharedFile
+from quorumquake.harness.commit_record.store import RecordedStore, Recording
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import Workload
+from quorumquake.harness.feature import Feature, Settings
+from quorumquake.harness.tested_system import system_of
+from quorumquake.workloads.parts.registry import prefix_of, traits_of
+
+ClientContext = tuple[str, str, int, int]  # the file, the prefix, and the timestamps of a ``Recording``
+
+
+class RecordsCommits(Feature):
+    """Wraps each client's store, and limits garbage collection as ``recording`` says.
+
+    Attributes:
+        option: turns the feature on.
+        record_class: writes the entries.
+    """
+
+    option: ClassVar[str]
+    record_class: ClassVar[type[FeedRecord]] = FeedRecord
+
+    def __init__(self, spec: RunSpec, settings: Settings) -> None:
+        super().__init__(spec, settings)
+        self._file: SharedFile | None = None
+        self._path = ""
+
+    def recording(self) -> Recording | None:
+        """Return how an operation that begins now must record; None if it need not, and in a client process."""
+        raise NotImplementedError
+
+    def open_file(self, path: Path) -> Callable[[bytes], None]:
+        """Return the function that appends a line to the record. The client processes will append there too."""
+        self._path = str(path.absolute())
+        self._file = SharedFile(self._path)
+        return self._file.append
+
+    def refuse(self, workload: Workload) -> None:
+        """Refuse the runs whose commits cannot be recorded."""
+        spec, option = self.spec, self.option
+        system_of(spec).require_tikv(option)
+        if not traits_of(workload).has_transactions:
+            raise UsageError(f"{option} is for transactions, and the workload {spec.workload} has none")
+        if "pipelined" in (spec.commit, *(op.modes.get("commit") for op in spec.operations or ())):
+            raise UsageError(f"{option} does not work with --commit pipelined, which TiCDC and BR do not support")
+        if spec.uses_library and spec.client == "tikv-client":
+            raise UsageError(f"{option} does not work with {spec.client}; add --client client-go")
+        if not prefix_of(workload):
+            raise UsageError(f"{option} follows the keys below qq/WORKLOAD/RUN/, and {spec.workload} has others")
+
+    def limit_safe_point(self, ts: int) -> int:
+        """Record the safe point that is left."""
+        recording = self.recording()
+        try:
+            return recording.admit_safe_point(ts) if recording else ts
+        except OSError:  # the checker would trust reads below a safe point that is not recorded
+            return 0
+
+    def close(self) -> None:
+        """Close the file."""
+        if self._file is not None:
+            self._file.close()
+
+    def client_context(self, process: int) -> ClientContext | None:
+        """Tell a client process how to record."""
+        del process
+        if self.run.workers is None or (recording := self.recording()) is None:
+            return None
+        return self._path, recording.record.prefix.decode("latin-1"), recording.began_ts, recording.garbage_limit
+
+    def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
+        """Record what passes the store."""
+        return cast("Store", RecordedStore(store, lambda: self._recording_in(context())))
+
+    def _recording_in(self, context: ClientContext | None) -> Recording | None:
+        if context is None:
+            return self.recording()
+        path, prefix, began_ts, garbage_limit = context
+        self._file = self._file or SharedFile(path)
+        return Recording(self.record_class(prefix.encode("latin-1"), self._file.append), began_ts, garbage_limit)

@@ -1,0 +1,122 @@
+"""Joins the coordinator, the clients' record, the checker and the report of ``--backups`` to a run."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator
+from typing import Final
+
+from quorumquake.checkers.backups.checker import BackupChecker
+from quorumquake.checkers.kinds import BANK
+from quorumquake.cluster.api.backups import FLUSH_MS, RESOLVE_MS
+from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.commit_record.feature import RecordsCommits
+from quorumquake.harness.commit_record.store import Recording
+from quorumquake.harness.config.options import RunOptions, RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.generators import Modified, NextOp, each, later, phases
+from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section, Workload
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.stall_bound import MARGIN
+from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import AddedFaults, BackgroundTask, CheckCase, Phase
+from quorumquake.harness.features.backups.connection import BackupRecord, Connection
+from quorumquake.harness.features.backups.coordinator import Coordinator
+from quorumquake.harness.features.backups.open_commits import OpenCommits
+from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.history.fault_table import needs_setup
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.nemesis.storage_faults import StorageFault
+from quorumquake.workloads.parts.registry import prefix_of, traits_of
+
+_TASK: Final = "quorumquake"  # the name of the log backup, and of its service safe point
+_POLL_NS: Final = 100 * MILLISECOND
+
+
+class Backups(RecordsCommits):
+    """Lets TiKV back up and restore the keys of the run. That adds no operation to the history."""
+
+    option = "--backups"
+    record_class = BackupRecord
+    _coordinator: Coordinator | None = None  # only in the harness
+
+    # The plan.
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.backups
+
+    @staticmethod
+    def added_faults(options: RunOptions) -> AddedFaults:
+        return AddedFaults((StorageFault.kind,) if options.backups else ())
+
+    def refuse(self, workload: Workload) -> None:
+        super().refuse(workload)
+        if self.spec.docker is None:
+            raise UsageError("--backups needs --cluster docker, which creates the stores for this run")
+        if self.spec.docker.api_v2 or self.spec.keyspace:
+            raise UsageError("--backups does not work with API version 2: use --api-version 1")
+
+    # The run.
+
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        from quorumquake.harness.workers.own_client import own_backups  # noqa: PLC0415 (a check loads no client)
+
+        run = self.run
+        facilities = facilities_of(run.cluster)
+        assert run.folder is not None
+        assert facilities.backup_folder is not None
+        here, in_stores = facilities.backup_folder
+        record = BackupRecord(prefix_of(run.workload), self.open_file(run.folder.backups))
+        run.folder.backups.touch()
+        with run.folder.backups.open("rb", buffering=0) as written:
+            async with own_backups(run) as process:
+                process.send(task=_TASK, start=record.prefix, end=record.end, storage=in_stores, folder=str(here))
+                self._connection = Connection(process.ask, record, facilities.name_at)
+                commits = OpenCommits(self._connection, written.readall)
+                streams = Streams(self.spec.seed).below("backups")
+                self._coordinator = Coordinator(self._connection, commits, streams, run.cluster.faults)
+                try:
+                    await self._coordinator.begin()
+                    yield
+                finally:
+                    self._coordinator.close()
+
+    def recording(self) -> Recording | None:
+        return self._coordinator.recording() if self._coordinator else None
+
+    def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask:
+        assert self._coordinator is not None
+        self._connection.now = clock.now
+        bound_ms = facilities_of(self.run.cluster).timers().bound_ms + MARGIN * (FLUSH_MS + RESOLVE_MS)
+        # Only under churn do the probes excuse a region that such a change holds up.
+        return self._coordinator.run(bound_ms, changes_regions=needs_setup(self.spec.nemesis, Setup.CHURN))
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        coordinator = self._coordinator
+        assert coordinator is not None
+
+        def note_end(ctx: Context) -> NextOp:
+            if (answer := generator.next(ctx)) is None:
+                self._connection.main_is_over.set()
+            return answer
+
+        if phase == "final":
+            wait = each(lambda ctx: None if coordinator.finish() else later(ctx, ctx.time + _POLL_NS))
+            return phases(generator, wait)
+        return Modified(generator, note_end) if phase == "main" else generator
+
+    # The check and the report.
+
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
+        if not case.is_whole or case.in_progress:  # the backups must not decide how the run goes on
+            return checkers
+        return [*checkers, BackupChecker(case.folder, is_bank=traits_of(case.workload).kind is BANK)]
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        from quorumquake.reports.backups import backup_sections  # noqa: PLC0415 (slow, and a check does not need it)
+
+        return backup_sections(results)

@@ -1,0 +1,71 @@
+"""Asks the stores about commits whose outcome no client has learned, before garbage collection erases the answer."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+
+from quorumquake.harness.core.backups import Settled
+from quorumquake.harness.core.feed import Attempt, Outcome
+from quorumquake.harness.features.backups.connection import CallFailed, Connection
+
+_OF_COMMITS: Final = (b'["attempt",', b'["outcome",')
+_SETTLE_S: Final = 10.0
+
+
+class OpenCommits:
+    """Follows the clients' entries. ``read_more`` returns the bytes that the record has gained since its last call."""
+
+    def __init__(self, connection: Connection, read_more: Callable[[], bytes]) -> None:
+        self._connection = connection
+        self._read_more = read_more
+        self._unfinished_line = b""
+        self._keys: dict[int, bytes] = {}  # by start_ts, one key that the transaction writes
+        self._above: dict[int, int] = {}  # by start_ts, a timestamp up to which it has not committed
+
+    def lowest(self, ts: int) -> int:
+        """Return the highest timestamp, up to ``ts``, at which it is known for all transactions whether they count."""
+        self._follow()
+        return min([ts, *self._above.values()])
+
+    async def settle(self, ts: int) -> None:
+        """Record what the stores know, as of ``ts``, of the open commits that began earlier. Raises CallFailed."""
+        self._follow()
+        by_key: defaultdict[bytes, list[int]] = defaultdict(list)
+        for start_ts in sorted(self._above, key=self._above.__getitem__):  # the time may not suffice for all
+            if self._above[start_ts] < ts:
+                by_key[self._keys[start_ts]].append(start_ts)
+        if not by_key:
+            return
+        asked = [{"key": key, "starts": starts} for key, starts in by_key.items()]
+        reply = await self._connection.ask("settle", _SETTLE_S, ts=ts, open=asked)
+        self._connection.record.add(Settled(ts, reply.outcomes, reply.absent))
+        for start_ts in reply.outcomes:
+            self._forget(start_ts)
+        self._above |= {each: max(ts, self._above[each]) for each in reply.absent if each in self._above}
+        if reply.error:
+            raise CallFailed(reply.error)
+
+    def _follow(self) -> None:
+        *lines, self._unfinished_line = (self._unfinished_line + self._read_more()).split(b"\n")
+        for line in lines:
+            entry = _entry_of(line)
+            if isinstance(entry, Outcome):
+                self._forget(entry.start_ts)
+            elif entry and (keys := [key for key in entry.writes if key not in entry.optional]):
+                self._keys[entry.start_ts] = self._connection.record.prefix + keys[0].encode("latin-1")
+                self._above[entry.start_ts] = entry.start_ts
+
+    def _forget(self, start_ts: int) -> None:
+        self._keys.pop(start_ts, None)
+        self._above.pop(start_ts, None)
+
+
+def _entry_of(line: bytes) -> Attempt | Outcome | None:
+    try:
+        return msgspec.json.decode(line, type=Attempt | Outcome) if line.startswith(_OF_COMMITS) else None
+    except msgspec.DecodeError:  # a full disk has cut it short; the checker will refuse the record
+        return None

@@ -1,0 +1,229 @@
+"""Two records of a real TiKV, unchanged and with planted bugs.
+
+``sound`` had churn. ``retried-flush`` had all faults, and tikv#19897; its logs keep only the lines on flushes.
+"""
+
+import gzip
+import shutil
+from pathlib import Path
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from quorumquake.checkers.backups.checker import BackupChecker, judge
+from quorumquake.checkers.shipped.record import RunRecord
+from quorumquake.checkers.shipped.runs import recognise_anomaly
+from quorumquake.harness.core import backups
+from quorumquake.harness.core.backups import Announced, Flushed, Found, Ingested, Restored, Settled, Summed, crc64
+from quorumquake.harness.core.feed import ABSENT, Attempt, Complete, Outcome
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
+
+HERE = Path(__file__).parent
+OTHER_VALUE = "other#0123456789abcdef#5"
+
+
+def lines_of(name):
+    return gzip.decompress((HERE / name / "backups.jsonl.gz").read_bytes())
+
+
+def entries_of(name):
+    return msgspec.json.Decoder(backups.Entry).decode_lines(lines_of(name))
+
+
+@pytest.fixture
+def record():
+    return entries_of("sound")
+
+
+def of(record, kind, **fields):
+    found = (each for each in record if isinstance(each, kind))
+    return [each for each in found if all(getattr(each, name) == value for name, value in fields.items())]
+
+
+def rows(record):
+    return [row for flush in of(record, Flushed) for row in flush.rows]
+
+
+def some_row(record, kind, is_long=False):
+    """Return a commit record of a transaction that a client has attempted."""
+    attempted = {each.start_ts for each in of(record, Attempt)}
+    fitting = (row for row in rows(record) if row.kind == kind and row.start_ts in attempted)
+    return next(row for row in fitting if kind == "delete" or (row.value == ABSENT) == is_long)
+
+
+def copies(record, row, kind=None):
+    wanted = kind or row.kind, row.key, row.start_ts
+    return [each for each in rows(record) if (each.kind, each.key, each.start_ts) == wanted]
+
+
+def remove(record, doomed):
+    for flush in of(record, Flushed):
+        flush.rows = [row for row in flush.rows if row not in doomed]
+
+
+def change(found, **fields):
+    for each in found:
+        for name, value in fields.items():
+            setattr(each, name, value)
+
+
+def change_sum(summed, **differences):
+    first = summed.sums[0]
+    summed.sums[0] = replace(first, **{name: getattr(first, name) ^ each for name, each in differences.items()})
+
+
+def one_replica(views, change_values):
+    """Let the last store of the first view that has keys differ from the others."""
+    at, view = next((at, view) for at, view in enumerate(views) if view.values)
+    values = dict(view.values)
+    change_values(values)
+    views.insert(at + 1, replace(view, stores=[view.stores.pop()], values=values))
+
+
+def postpone_first_flush(record):
+    flush = next(each for each in of(record, Flushed) if any(row.kind == "put" for row in each.rows))
+    late = [each for row in flush.rows for each in copies(record, row)]
+    remove(record, late)
+    record.append(Flushed(0, "late.meta", late))
+
+
+def store_failed_commit(record):
+    row = some_row(record, "put")
+    record += [Attempt(row.commit_ts + 1, {row.key: row.value}), Outcome(row.commit_ts + 1, 0)]
+    record.append(Flushed(0, "x.meta", [replace(row, start_ts=row.commit_ts + 1, commit_ts=row.commit_ts + 2)]))
+
+
+def tear_unanswered_ingest(record):
+    request = next(each for each in of(record, Ingested, outcome="ok") if len(each.values) > 1)
+    request.outcome = "unknown"
+    for view in of(record, Found)[0].views:
+        view.values.pop(next(iter(request.values)), None)
+
+
+def restore_too_early(record):
+    restored = of(record, Restored)[-1]
+    restored.ts = restored.since
+
+
+MISSING, WRONG = "log-backup-missing-write", "log-backup-wrong-write"
+BUGS = {
+    "a put is lost": (MISSING, lambda r: remove(r, copies(r, some_row(r, "put")))),
+    "a delete is lost": (MISSING, lambda r: remove(r, copies(r, some_row(r, "delete")))),
+    "a long value is lost": (MISSING, lambda r: remove(r, copies(r, some_row(r, "put", True), "value"))),
+    "a later flush hides a gap": (MISSING, postpone_first_flush),
+    "a short value changes": (WRONG, lambda r: change(copies(r, some_row(r, "put")), value=OTHER_VALUE)),
+    "a long value changes": (WRONG, lambda r: change(copies(r, some_row(r, "put", True), "value"), value=OTHER_VALUE)),
+    "a put becomes a delete": (WRONG, lambda r: change(copies(r, some_row(r, "put")), kind="delete", value=ABSENT)),
+    "a commit moves": (WRONG, lambda r: change(copies(r, row := some_row(r, "put")), commit_ts=row.commit_ts + 1)),
+    "a failed commit is stored": ("log-backup-phantom-write", store_failed_commit),
+    "a file has another hash": ("log-backup-damaged-file", lambda r: change(of(r, Flushed)[:1], damage="hash")),
+    "a backup has another value": ("backup-differs", lambda r: change_sum(of(r, Summed, what="full backup")[0], crc=1)),
+    "an increment miscounts": ("backup-differs", lambda r: change_sum(of(r, Summed, what="increment")[0], count=1)),
+    "an increment has all keys": (
+        "backup-differs", lambda r: change(each := of(r, Summed, what="increment")[:1], since=each[0].ts - 1)),
+    "a checksum has another size": ("wrong-checksum", lambda r: change_sum(of(r, Summed, what="checksum")[0], size=1)),
+    "a restore passes its point": ("restore-differs", restore_too_early),
+    "a replica lacks an account": ("restore-differs", lambda r: one_replica(of(r, Restored)[0].views, dict.popitem)),
+    "a replica lacks an ingested key": ("ingest-differs", lambda r: one_replica(of(r, Found)[0].views, dict.popitem)),
+    "a refused ingest acts": ("ingest-differs", lambda r: change(of(r, Ingested, outcome="ok")[:1], outcome="refused")),
+    "half an ingest acts": ("ingest-differs", tear_unanswered_ingest),
+}  # fmt: skip
+
+
+def test_the_crc_is_that_of_xz():
+    assert crc64(b"123456789") == 0x995DC9BBDF1939FA  # the check value in the catalogue of CRCs
+
+
+def test_a_sound_record_is_valid_and_restores_the_money(record):
+    verdict = judge(record, is_bank=True)
+    assert verdict.valid is True, verdict
+    assert verdict.details["judged_writes"] == verdict.details["writes"] == 284
+    assert "15 accounts with a total of 800" in verdict.details["measured"]
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_planted_bug_gives_its_anomaly_and_no_other(record, bug):
+    anomaly, plant = BUGS[bug]
+    plant(record)
+    assert set(judge(record).counts) == {anomaly}
+
+
+def test_duplicates_aborted_values_and_unanswered_ingests_are_no_fault(record):
+    long_value = copies(record, some_row(record, "put", True), "value")[0]
+    record.append(Flushed(0, "again.meta", [*rows(record), replace(long_value, start_ts=long_value.start_ts + 1)]))
+    change(of(record, Ingested), outcome="unknown")
+    assert judge(record).valid is True
+
+
+def forget_outcome(record, row):
+    return [each for each in record if not (isinstance(each, Outcome) and each.start_ts == row.start_ts)]
+
+
+def without_settling(record):
+    return [each for each in record if not isinstance(each, Settled)]
+
+
+def test_a_commit_without_an_answer_is_owed_once_a_store_has_confirmed_it(record):
+    row = some_row(record, "put")
+    remove(record, [each for each in rows(record) if each.start_ts == row.start_ts])
+    unknown = forget_outcome(without_settling(record), row)
+    assert not judge(unknown).counts
+    assert set(judge([*unknown, Settled(row.commit_ts, {row.start_ts: row.commit_ts}, [])]).counts) == {MISSING}
+
+
+def test_the_log_may_have_an_unanswered_commit_unless_a_store_has_ruled_it_out(record):
+    row = some_row(record, "put")
+    unknown = forget_outcome(without_settling(record), row)
+    assert not judge(unknown).counts
+    assert "log-backup-phantom-write" in judge([*unknown, Settled(row.commit_ts, {}, [row.start_ts])]).counts
+
+
+def test_a_difference_in_a_key_of_an_unknown_commit_is_unknown(record):
+    restored = of(record, Restored)[-1]
+    key = next(iter(restored.views[0].values))
+    restored.views[0].values[key] = OTHER_VALUE
+    verdict = judge([*record, Attempt(restored.ts - 1, {key: OTHER_VALUE})])
+    assert (verdict.valid, verdict.counts) == ("unknown", {})
+
+
+@pytest.mark.parametrize("lost", [Complete, Restored, Announced])
+def test_a_record_that_shows_too_little_is_unknown(record, lost):
+    assert judge([each for each in record if not isinstance(each, lost)]).valid == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("save", "valid"),
+    [
+        (lambda lines: b"\xef\xbb\xbf" + lines.replace(b"\n", b"\r\n") + b"\r\n", True),
+        (lambda lines: lines[: len(lines) // 2], "unknown"),
+        (lambda lines: lines.replace(b'["flushed"', b'["flu', 1), "unknown"),
+        (lambda _: b"", "unknown"),
+    ],
+)
+def test_a_changed_file_raises_no_false_alarm(tmp_path, save, valid):
+    folder = RunFolder(tmp_path)
+    folder.backups.write_bytes(save(lines_of("sound")))
+    assert BackupChecker(folder).check(None, None).valid == valid
+
+
+def relations(folder):
+    verdict = judge(entries_of("retried-flush"))
+    assert (set(verdict.counts), verdict.details["missing_writes"]) == ({MISSING}, 44)
+    record = RunRecord(History.from_ops([], PlainEncoder()), {"TiKV": ["9.0.0-beta.2"]}, folder=RunFolder(folder))
+    labels = [recognise_anomaly(each, record, {}) for each in verdict.anomalies]
+    return {(each.id, each.relation) for each in labels}
+
+
+def test_a_checkpoint_after_a_retried_flush_is_recognised():
+    assert relations(HERE / "retried-flush") == {("early-log-checkpoint", "matches")}
+
+
+@pytest.mark.parametrize("instead", ["something else", "log backup flush done", "Welcome to TiKV"])
+def test_the_same_gap_without_a_failed_flush_only_resembles_that_bug(tmp_path, instead):
+    shutil.copytree(HERE / "retried-flush/logs", tmp_path / "logs")
+    for log in tmp_path.glob("logs/*.log"):
+        log.write_text(log.read_text().replace("backup steam do flush fail", instead))
+    assert relations(tmp_path) == {("early-log-checkpoint", "resembles")}
