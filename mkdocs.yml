@@ -100,6 +100,7 @@ nav:
       - reference/settling.md
       - reference/stalls.md
       - reference/storms.md
+      - reference/backups.md
       - reference/failpoints.md
       - reference/inside-stores.md
       - reference/planted-bugs.md

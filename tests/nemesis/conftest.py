@@ -107,6 +107,12 @@ class DockerLikeFaults(SimFaults):
     async def change_settings(self, node, settings):
         return self._disk(f"{node} has changed settings", bool(settings))
 
+    async def block_storage(self, node, how):
+        return self._disk(f"{node} cannot write backups", bool(how))
+
+    async def slow_storage(self, node, delay_ms):
+        return self._disk(f"{node} writes backups slowly", bool(delay_ms))
+
     async def damage_files(self, node, damage):
         await self.kill(node)
         return self._disk(f"{node} is damaged", on=True)

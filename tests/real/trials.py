@@ -237,6 +237,13 @@ TRIALS = {
         (local_engine,),
         is_finding=True,
     ),
+    "log-backup": Run(
+        "quorumquake run bank --cluster docker --deep --backups --time-limit 3m --seed 2",
+        ExitCode.ANOMALY,
+        "log-backup-missing-write",
+        (disks,),
+        is_finding=True,
+    ),
     "pd-power-loss": Run(
         "quorumquake run register --cluster docker --nemesis power-loss --seed 95 --time-limit 30",
         ExitCode.ANOMALY,

@@ -17,7 +17,7 @@ from quorumquake.checkers.shipped.runs import recognise_anomaly
 from quorumquake.harness.core import backups
 from quorumquake.harness.core.backups import Announced, Flushed, Found, Ingested, Restored, Settled, Summed, crc64
 from quorumquake.harness.core.feed import ABSENT, Attempt, Complete, Outcome
-from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 
@@ -153,7 +153,8 @@ def test_a_planted_bug_gives_its_anomaly_and_no_other(record, bug):
 
 def test_duplicates_aborted_values_and_unanswered_ingests_are_no_fault(record):
     long_value = copies(record, some_row(record, "put", True), "value")[0]
-    record.append(Flushed(0, "again.meta", [*rows(record), replace(long_value, start_ts=long_value.start_ts + 1)]))
+    unused_ts = long_value.start_ts + 10_000
+    record.append(Flushed(0, "again.meta", [*rows(record), replace(long_value, start_ts=unused_ts)]))
     change(of(record, Ingested), outcome="unknown")
     assert judge(record).valid is True
 
@@ -212,7 +213,8 @@ def test_a_changed_file_raises_no_false_alarm(tmp_path, save, valid):
 def relations(folder):
     verdict = judge(entries_of("retried-flush"))
     assert (set(verdict.counts), verdict.details["missing_writes"]) == ({MISSING}, 44)
-    record = RunRecord(History.from_ops([], PlainEncoder()), {"TiKV": ["9.0.0-beta.2"]}, folder=RunFolder(folder))
+    history = History.from_ops([Op(0, 0, 0, INVOKE, "read"), Op(0, 1, 0, OK, "read")])
+    record = RunRecord(history, {"TiKV": ["9.0.0-beta.2"]}, folder=RunFolder(folder))
     labels = [recognise_anomaly(each, record, {}) for each in verdict.anomalies]
     return {(each.id, each.relation) for each in labels}
 

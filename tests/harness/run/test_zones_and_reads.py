@@ -172,6 +172,7 @@ def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
         (LONG, ("", ""), ExitCode.VALID, "1 valid"),
         (LONG, ('trips = "60ms"', 'trips = "200ms"'), ExitCode.ANOMALY, "stale-read-p99 < 200ms, but it was"),
         (SHORT, ('from = "stale"', 'from = "leader"'), ExitCode.UNKNOWN, "no such read was measured"),
+        (SHORT, ('["stale-read-p99 < 200ms', '["backup-lag < 1m'), ExitCode.UNKNOWN, "had no --backups"),
     ],
 )
 def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, case):

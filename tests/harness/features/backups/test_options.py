@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorumquake.cluster import tikv_in_docker
 from quorumquake.cluster.tikv.store_setup import StoreSetup
 from quorumquake.harness.campaigns.rounds.choices import RAW, possible_workloads
 from quorumquake.harness.core.errors import QuorumquakeError
@@ -12,7 +13,7 @@ from quorumquake.harness.run.plan import make_spec, plan_run
 @pytest.fixture
 def plan(monkeypatch):
     """Plans a run in Docker, as root and without an engine."""
-    monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
+    monkeypatch.setattr(tikv_in_docker, "engine_answers", lambda: False)
     monkeypatch.setattr("os.geteuid", lambda: 0)
     with without_engine(lambda _: None):
         yield lambda workload="bank", **options: plan_run(make_spec(workload, **{"cluster": "docker", **options}))

@@ -58,7 +58,7 @@ async def test_only_a_definite_error_is_an_outcome(cluster):
 async def test_no_commit_is_sent_without_its_attempt(cluster):
     record = FeedRecord(PREFIX, SharedFile(f"{__file__}/impossible").append)
     store = RecordedStore(cluster.store("client"), lambda: Recording(record, 1, 0))
-    with pytest.raises(Aborted, match="--change-feed"):
+    with pytest.raises(Aborted, match="cannot record the commit"):
         await write(store, b"p/a")
     assert await (await store.begin("optimistic")).get(b"p/a") is None
 

@@ -114,7 +114,7 @@ func TestAShortOrChangedFileIsDamaged(t *testing.T) {
 	}
 }
 
-func TestARestoreTakesTheLongValuesFromBeforeItsBackupAndTheDeletesLast(t *testing.T) {
+func TestARestoreTakesTheLongValuesFromBeforeItsBackupAndTheDeletesApart(t *testing.T) {
 	piece := func(path, family string, kind brpb.FileType, begin, from, to uint64) logPiece {
 		return logPiece{&brpb.DataFileInfo{Cf: family, Type: kind, MinBeginTsInDefaultCf: begin, MinTs: from, MaxTs: to}, path}
 	}
@@ -127,11 +127,13 @@ func TestARestoreTakesTheLongValuesFromBeforeItsBackupAndTheDeletesLast(t *testi
 		piece("too new", writeFamily, brpb.FileType_Put, 2, 21, 30),
 	}}
 	found, valuesSince := log.between(10, 20)
-	var paths []string
-	for _, each := range found {
-		paths = append(paths, each.path)
+	paths := make([][]string, len(found))
+	for i, batch := range found {
+		for _, each := range batch {
+			paths[i] = append(paths[i], each.path)
+		}
 	}
-	if valuesSince != 5 || !slices.Equal(paths, []string{"commits", "values", "deletes"}) {
+	if valuesSince != 5 || !reflect.DeepEqual(paths, [][]string{{"commits", "values"}, {"deletes"}}) {
 		t.Fatal(paths, valuesSince)
 	}
 }

@@ -148,11 +148,15 @@ func shortValue(fields []byte) []byte {
 	return fields[2:min(2+int(fields[1]), len(fields))]
 }
 
-// between returns the pieces with the commits above since and up to ts, the deletes last. The long values of these
-// commits are older, and begin at valuesSince.
-func (l *logFiles) between(since, ts uint64) (found []logPiece, valuesSince uint64) {
+// between returns the pieces with the commits above since and up to ts, in batches for one request each. The long
+// values of these commits are older, and begin at valuesSince.
+//
+// The deletes come last, and share no batch with puts: a store applies only the newest record of each key in a request,
+// so the removal of a rollback record would displace an older commit.
+func (l *logFiles) between(since, ts uint64) (batches [][]logPiece, valuesSince uint64) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
+	var found []logPiece
 	valuesSince = since
 	for _, each := range l.pieces {
 		if each.Cf == writeFamily && each.MaxTs > since && each.MinTs <= ts {
@@ -165,6 +169,9 @@ func (l *logFiles) between(since, ts uint64) (found []logPiece, valuesSince uint
 			found = append(found, each)
 		}
 	}
-	slices.SortStableFunc(found, func(a, b logPiece) int { return int(b.Type) - int(a.Type) })
-	return found, valuesSince
+	for _, kind := range []brpb.FileType{brpb.FileType_Put, brpb.FileType_Delete} {
+		ofKind := slices.DeleteFunc(slices.Clone(found), func(each logPiece) bool { return each.Type != kind })
+		batches = slices.AppendSeq(batches, slices.Chunk(ofKind, piecesPerApply))
+	}
+	return batches, valuesSince
 }

@@ -122,8 +122,8 @@ func isRefusal(e *errorpb.Error) bool {
 }
 
 func (c *coordinator) applyLog(ctx context.Context, r *request) error {
-	pieces, valuesSince := c.log.between(r.Since, r.TS)
-	for batch := range slices.Chunk(pieces, piecesPerApply) {
+	batches, valuesSince := c.log.between(r.Since, r.TS)
+	for _, batch := range batches {
 		err := c.eachPart(ctx, tagged(c.all(), r.Tag), func(ctx context.Context, p part) error {
 			ask := &sst.ApplyRequest{Context: p.on(p.peer), StorageBackend: c.storage()}
 			for _, each := range batch {
