@@ -63,7 +63,7 @@ def lag_figure(name: str, whose: str, details: Mapping[str, Any], faults: Sequen
         curves = axes[1:] if kinds else axes
         if kinds:
             plots.draw_faults(axes[0], kinds, end)
-        curves[0].set_title(f"lag of {whose}, in seconds")
+        curves[0].set_title(f"lag of the {name}, in seconds")
         curves[0].plot([time / SECOND for time, _ in lags], [lag / SECOND for _, lag in lags], color=plots.OKAY)
         curves[0].set_ylim(bottom=0)
         if totals:

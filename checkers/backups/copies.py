@@ -59,7 +59,7 @@ class CopyCheck:
         crcs, total = [], 0
         for text, value in values.items():
             if within.start <= text < within.end:
-                key = (self._commits.began.prefix + text).encode("latin-1")
+                key = (self._commits.began.prefix + text).encode("latin1")
                 crc, size = crc_and_size(value) if value != ABSENT else (crc64(key), 0)
                 crcs.append(crc)
                 total += len(key) + size

@@ -21,7 +21,7 @@ def test_each_fault_of_the_storage_acts_and_stores_without_backups_do_not_pass(s
         'at = "2s", for = "1s", kind = "backup-storage", on = "kv1", how = "full"',
         'at = "4s", for = "1s", kind = "backup-storage", on = "kv1", how = "slow", delay_ms = 200',
     )
-    done = shell.run(*scenario(shell, "register", 7, *faults), *TWO_NODES, "--backups")
+    done = shell.run(*scenario(shell, "register", 15, *faults), *TWO_NODES, "--backups")
     assert done.returncode == ExitCode.UNKNOWN, done.stdout + done.stderr
     folder = shell.newest()
     injected = faults_of(History.load(folder.path))
