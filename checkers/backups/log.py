@@ -73,7 +73,10 @@ class LogCheck:
 
     def _store(self, flush: Flushed) -> None:
         if flush.damage:
-            text = f"a restore would refuse the files of {printable(flush.file)}: {printable(flush.damage, 300)}."
+            text = (
+                "a file of the log backup does not fit its metadata, so a restore would refuse it. "
+                f"The file {printable(flush.damage, 300)}. The metadata is {printable(flush.file)}."
+            )
             self._report("log-backup-damaged-file", text, flush.time_ns)
         for row in flush.rows:
             write = row.key, row.start_ts

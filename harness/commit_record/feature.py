@@ -4,17 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, ClassVar, cast
+from typing import Any, ClassVar, Final, cast
 
 from quorumquake.cluster.api import Store
 from quorumquake.harness.commit_record.record import FeedRecord, SharedFile
 from quorumquake.harness.commit_record.store import RecordedStore, Recording
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import Workload
-from quorumquake.harness.feature import Feature, Settings
+from quorumquake.harness.core.generators import Modified, NextOp, each, later, phases
+from quorumquake.harness.core.interfaces import Context, Generator, Workload
+from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.feature import Feature, Phase, Settings
 from quorumquake.harness.tested_system import system_of
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
+
+_POLL_NS: Final = 100 * MILLISECOND
 
 ClientContext = tuple[str, str, int, int]  # the file, the prefix, and the timestamps of a ``Recording``
 
@@ -39,6 +43,14 @@ class RecordsCommits(Feature):
         """Return how an operation that begins now must record; None if it need not, and in a client process."""
         raise NotImplementedError
 
+    def end_main_phase(self) -> None:
+        """Note that the main phase has no further operation."""
+        raise NotImplementedError
+
+    def finish(self) -> bool:
+        """Note that the last operation has ended, and return whether the record has ended too."""
+        raise NotImplementedError
+
     def open_file(self, path: Path) -> Callable[[bytes], None]:
         """Return the function that appends a line to the record. The client processes will append there too."""
         self._path = str(path.absolute())
@@ -57,6 +69,18 @@ class RecordsCommits(Feature):
             raise UsageError(f"{option} does not work with {spec.client}; add --client client-go")
         if not prefix_of(workload):
             raise UsageError(f"{option} follows the keys below qq/WORKLOAD/RUN/, and {spec.workload} has others")
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        """Notice the end of the main phase, and prolong the final one until the record has ended."""
+
+        def note_end(ctx: Context) -> NextOp:
+            if (answer := generator.next(ctx)) is None:
+                self.end_main_phase()
+            return answer
+
+        if phase == "final":
+            return phases(generator, each(lambda ctx: None if self.finish() else later(ctx, ctx.time + _POLL_NS)))
+        return Modified(generator, note_end) if phase == "main" else generator
 
     def limit_safe_point(self, ts: int) -> int:
         """Record the safe point that is left."""

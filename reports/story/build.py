@@ -29,6 +29,7 @@ from quorumquake.reports.story.crash import add_crash, named_region
 from quorumquake.reports.story.events import Change, lines_naming, region_events, region_lines
 from quorumquake.reports.story.faults import request_faults, split_faults
 from quorumquake.reports.story.focus import Focus, find_focus
+from quorumquake.reports.story.log_backup import OF_LOG_BACKUP, add_flushes
 from quorumquake.reports.story.model import Step, Story, StoryFault
 from quorumquake.reports.story.names import Names
 from quorumquake.reports.story.programs import add_programs
@@ -84,6 +85,9 @@ def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Res
         return None
     if anomaly.name in STUCK and folder:
         add_stall(story, anomaly, NodeLogs.open(folder))
+        return None
+    if anomaly.name.startswith(OF_LOG_BACKUP) and folder:
+        add_flushes(story, anomaly, NodeLogs.open(folder))
         return None
     focus = find_focus(anomaly, results, history)
     story.title += f": {focus.key}" if focus.key else ""

@@ -27,6 +27,13 @@ class Unsupported(CallFailed):
     """A server lacks the call."""
 
 
+def succeeded(reply: BackupReply) -> BackupReply:
+    """Return a reply that has no error, or raise CallFailed."""
+    if reply.error:
+        raise (Unsupported if reply.is_final else CallFailed)(reply.error)
+    return reply
+
+
 class BackupRecord(FeedRecord):
     """Gives each value the CRC from which the checker derives TiKV's checksums."""
 
@@ -56,10 +63,7 @@ class Connection:
 
     async def call(self, op: str, limit_s: float = CALL_S, **fields: Any) -> BackupReply:
         """Return the reply to a request, or raise CallFailed."""
-        reply = await self.ask(op, limit_s, **fields)
-        if reply.error:
-            raise (Unsupported if reply.is_final else CallFailed)(reply.error)
-        return reply
+        return succeeded(await self.ask(op, limit_s, **fields))
 
     async def timestamp(self) -> int:
         """Get a new timestamp from PD. Raises CallFailed."""

@@ -35,15 +35,19 @@ class _GaveUp(Exception):
 class Coordinator:
     """Call ``begin``, run ``run`` as a task, call ``finish`` until it returns True, and always call ``close``.
 
-    No method raises an error: a failure ends the record with ``Stuck``.
+    No method raises an error: a failure ends the record with ``Stuck``. With ``upgrades``, the last restore begins with
+    the first backup, which the old release has taken.
     """
 
-    def __init__(self, connection: Connection, commits: OpenCommits, streams: Streams, faults: Faults) -> None:
+    def __init__(
+        self, connection: Connection, commits: OpenCommits, streams: Streams, faults: Faults, *, upgrades: bool = False
+    ) -> None:
         self._connection = connection
         self._record = connection.record
         self._commits = commits
         self._streams = streams
         self._faults = faults
+        self._upgrades = upgrades
         self._may_finish = asyncio.Event()
         self._held = 0  # the lowest service safe point
         self._is_closed = False
@@ -71,7 +75,7 @@ class Coordinator:
         self._record.add(Began(ts, values, self._record.prefix.decode("latin-1")))
         await _insist(partial(connection.call, "start", ts=ts), "start the log backup")
         self._log = LogTask(connection, ts)
-        self._restores = Restores(connection, self._log, self._streams("restores"))
+        self._restores = Restores(connection, self._log, self._streams("restores"), keeps_first=self._upgrades)
         self._ingests = Ingests(connection, self._streams("ingests"))
         self._held = ts - 1
 

@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from typing import Final
 
 from quorumquake.checkers.backups.checker import BackupChecker
 from quorumquake.checkers.kinds import BANK
 from quorumquake.cluster.api.backups import FLUSH_MS, RESOLVE_MS
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.tikv.releases import OLDEST, is_older, release_name
 from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.generators import Modified, NextOp, each, later, phases
-from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section, Workload
+from quorumquake.harness.core.interfaces import Checker, Section, Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.stall_bound import MARGIN
-from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import AddedFaults, BackgroundTask, CheckCase, Phase
+from quorumquake.harness.feature import AddedFaults, BackgroundTask, CheckCase
 from quorumquake.harness.features.backups.connection import BackupRecord, Connection
 from quorumquake.harness.features.backups.coordinator import Coordinator
 from quorumquake.harness.features.backups.open_commits import OpenCommits
@@ -28,10 +28,16 @@ from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.nemesis.storage_faults import StorageFault
+from quorumquake.reports.run_facts import store_versions
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
 _TASK: Final = "quorumquake"  # the name of the log backup, and of its service safe point
-_POLL_NS: Final = 100 * MILLISECOND
+
+
+def _require_calls(versions: Iterable[str]) -> None:
+    """Refuse a TiKV that may lack a call of the log backup. Its checkpoint would look stalled."""
+    if old := [each for each in versions if is_older(each, OLDEST)]:
+        raise UsageError(f"--backups needs TiKV {release_name(OLDEST)} or later, not {old[0]}")
 
 
 class Backups(RecordsCommits):
@@ -57,6 +63,7 @@ class Backups(RecordsCommits):
             raise UsageError("--backups needs --cluster docker, which creates the stores for this run")
         if self.spec.docker.api_v2 or self.spec.keyspace:
             raise UsageError("--backups does not work with API version 2: use --api-version 1")
+        _require_calls([self.spec.docker.version])
 
     # The run.
 
@@ -65,6 +72,7 @@ class Backups(RecordsCommits):
         from quorumquake.harness.workers.own_client import own_backups  # noqa: PLC0415 (a check loads no client)
 
         run = self.run
+        _require_calls(store_versions(run.cluster.describe().get("stores")))  # a tag can be anything
         facilities = facilities_of(run.cluster)
         assert run.folder is not None
         assert facilities.backup_folder is not None
@@ -77,7 +85,9 @@ class Backups(RecordsCommits):
                 self._connection = Connection(process.ask, record, facilities.name_at)
                 commits = OpenCommits(self._connection, written.readall)
                 streams = Streams(self.spec.seed).below("backups")
-                self._coordinator = Coordinator(self._connection, commits, streams, run.cluster.faults)
+                self._coordinator = Coordinator(
+                    self._connection, commits, streams, run.cluster.faults, upgrades=facilities.upgrades is not None
+                )
                 try:
                     await self._coordinator.begin()
                     yield
@@ -94,19 +104,12 @@ class Backups(RecordsCommits):
         # Only under churn do the probes excuse a region that such a change holds up.
         return self._coordinator.run(bound_ms, changes_regions=needs_setup(self.spec.nemesis, Setup.CHURN))
 
-    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
-        coordinator = self._coordinator
-        assert coordinator is not None
+    def end_main_phase(self) -> None:
+        self._connection.main_is_over.set()
 
-        def note_end(ctx: Context) -> NextOp:
-            if (answer := generator.next(ctx)) is None:
-                self._connection.main_is_over.set()
-            return answer
-
-        if phase == "final":
-            wait = each(lambda ctx: None if coordinator.finish() else later(ctx, ctx.time + _POLL_NS))
-            return phases(generator, wait)
-        return Modified(generator, note_end) if phase == "main" else generator
+    def finish(self) -> bool:
+        assert self._coordinator is not None
+        return self._coordinator.finish()
 
     # The check and the report.
 

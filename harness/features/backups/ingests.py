@@ -9,7 +9,7 @@ from typing import Final
 from quorumquake.cluster.api import Faults
 from quorumquake.harness.core.backups import Found, Ingested
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.features.backups.connection import CALL_S, WORK_S, CallFailed, Connection
+from quorumquake.harness.features.backups.connection import CALL_S, WORK_S, CallFailed, Connection, succeeded
 from quorumquake.nemesis.churn import attempt, has_border
 
 TAG: Final = b"qi000000"  # replaces the first bytes of the run's prefix
@@ -18,11 +18,12 @@ AFTER_TAG: Final = b"qj"
 _PAUSE_S: Final = 2.0
 _CHANGE_S: Final = 1.5
 _SLOTS: Final = 6  # a request has one key in each of some neighbouring slots, so the files of all requests overlap
+_LOST_ONE_IN: Final = 4  # answers count as lost, so that the same files are sent again
 _LONG: Final = 300  # bytes; such a value goes into a second file, and both must take effect together
 
 
 class Ingests:
-    """One request at a time. A request that fails is not repeated, so that its outcome can be judged."""
+    """One request at a time. Keys whose request fails are not uploaded again, so that its outcome can be judged."""
 
     def __init__(self, connection: Connection, draw: Stream) -> None:
         self._connection = connection
@@ -44,11 +45,11 @@ class Ingests:
         values = b"%d" % number, (b"%d" % number).ljust(_LONG, b".")
         pairs = [(self._prefix + b"%d/%d" % (slot, number), values[slot % 2]) for slot in slots]
         asked = [{"key": key, "value": value} for key, value in pairs]
-        reply = await connection.ask("ingest", CALL_S, tag=TAG, ts=await connection.timestamp(), pairs=asked)
+        ts, loses_answer = await connection.timestamp(), self._draw.chance(1, _LOST_ONE_IN)
+        reply = await connection.ask("ingest", CALL_S, tag=TAG, ts=ts, pairs=asked, loses_answer=loses_answer)
         outcome = "refused" if reply.refused else "unknown" if reply.error else "ok"
         connection.record.add(Ingested(connection.now(), outcome, connection.record.values(pairs[: reply.count])))
-        if reply.error:
-            raise CallFailed(reply.error)
+        succeeded(reply)
 
     async def change_regions(self, faults: Faults) -> None:
         """Split the range, move a replica and merge again, until the main phase is over."""

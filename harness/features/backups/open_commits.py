@@ -10,7 +10,7 @@ import msgspec
 
 from quorumquake.harness.core.backups import Settled
 from quorumquake.harness.core.feed import Attempt, Outcome
-from quorumquake.harness.features.backups.connection import CallFailed, Connection
+from quorumquake.harness.features.backups.connection import Connection, succeeded
 
 _OF_COMMITS: Final = (b'["attempt",', b'["outcome",')
 _SETTLE_S: Final = 10.0
@@ -46,8 +46,7 @@ class OpenCommits:
         for start_ts in reply.outcomes:
             self._forget(start_ts)
         self._above |= {each: max(ts, self._above[each]) for each in reply.absent if each in self._above}
-        if reply.error:
-            raise CallFailed(reply.error)
+        succeeded(reply)
 
     def _follow(self) -> None:
         *lines, self._unfinished_line = (self._unfinished_line + self._read_more()).split(b"\n")

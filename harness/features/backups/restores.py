@@ -19,25 +19,32 @@ RESTORED: Final = b"qr"  # begins the tag of each restored range
 
 _PAUSE_S: Final = 5.0  # before each backup
 _MOST_INCREMENTS: Final = 2
+_LONGEST_CHAIN: Final = 8  # backups; a restore must ingest all of them
 _RESTORE_S: Final = 90.0  # each file must reach all replicas, so a restore waits out most faults
 _LOG_WAIT_S: Final = 30  # for a checkpoint beyond the last backup
 
 
 class Restores:
-    """One backup or restore at a time.
+    """One backup or restore at a time. With ``keeps_first``, each restore begins with the first full backup.
 
     Attributes:
         last_ts: that of the last backup. The next increment and the restore need the versions from there on.
     """
 
-    def __init__(self, connection: Connection, log: LogTask, draw: Stream) -> None:
+    def __init__(self, connection: Connection, log: LogTask, draw: Stream, *, keeps_first: bool = False) -> None:
         self._connection = connection
         self._log = log
         self._draw = draw
         self._tags = (RESTORED + b"%06d" % number for number in itertools.count())
         self._unread: list[tuple[bytes, int, int]] = []  # the tag and the two timestamps of each restore
-        self.has_backup = False
+        self._keeps_first = keeps_first
+        self._chain = 0  # the last full backup and its increments
         self.last_ts = log.checkpoint
+
+    @property
+    def has_backup(self) -> bool:
+        """Whether a full backup has succeeded."""
+        return self._chain > 0
 
     async def run(self) -> None:
         """Go on until the main phase is over."""
@@ -46,10 +53,7 @@ class Restores:
             for number in range(1 + self._draw.between(1, _MOST_INCREMENTS)):
                 if not await connection.goes_on(_PAUSE_S):
                     return
-                with self._may_fail("backup"):
-                    await self.back_up(is_increment=number > 0 and self.has_backup)
-                    with self._may_fail("checksum"):
-                        await self.sum_up()
+                await self._try_backup(is_increment=self.has_backup and (number > 0 or self._keeps_first))
             for _ in range(_LOG_WAIT_S):
                 if self._log.checkpoint <= self.last_ts and not await connection.goes_on(1.0):
                     return
@@ -58,6 +62,13 @@ class Restores:
                     await self.restore(self._draw.between(self.last_ts, max(self.last_ts, self._log.checkpoint)))
                 with contextlib.suppress(CallFailed):  # a replica is away; the end of the run reads what is left
                     await self.read_restored(CALL_S)
+
+    async def _try_backup(self, *, is_increment: bool) -> None:
+        if not is_increment or self._chain < _LONGEST_CHAIN:
+            with self._may_fail("backup"):
+                await self.back_up(is_increment=is_increment)
+                with self._may_fail("checksum"):
+                    await self.sum_up()
 
     @contextlib.contextmanager
     def _may_fail(self, what: str) -> Iterator[None]:
@@ -71,7 +82,7 @@ class Restores:
         ts = await self._connection.timestamp()
         since = self.last_ts if is_increment else 0
         reply = await self._connection.call("backup", WORK_S, since=since, ts=ts)
-        self.last_ts, self.has_backup = ts, True
+        self.last_ts, self._chain = ts, self._chain + 1 if is_increment else 1
         self._add_sums("increment" if is_increment else "full backup", since, reply)
 
     async def sum_up(self) -> None:

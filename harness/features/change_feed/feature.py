@@ -6,7 +6,7 @@ import contextlib
 import errno
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, Final, cast
+from typing import Any, cast
 
 from quorumquake.checkers.feed.checker import FeedChecker
 from quorumquake.checkers.kinds import BANK
@@ -17,19 +17,16 @@ from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.commit_record.record import FeedRecord, read_lines
 from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.generators import Modified, NextOp, each, later, phases
-from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section
+from quorumquake.harness.core.interfaces import Checker, Section
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import BackgroundTask, CheckCase, Phase
+from quorumquake.harness.feature import BackgroundTask, CheckCase
 from quorumquake.harness.features.change_feed.connection import FeedConnection, FeedStore
 from quorumquake.harness.features.change_feed.service_safe_point import NOTE, ServiceSafePoint
 from quorumquake.harness.features.change_feed.subscriber import Subscriber
 from quorumquake.harness.history.run_folder import FEED, RunFolder
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
-
-POLL_NS: Final = 100 * MILLISECOND
 
 
 class FeedWatch(RecordsCommits):
@@ -92,18 +89,13 @@ class FeedWatch(RecordsCommits):
         assert self._subscriber is not None
         return self._subscriber.follow(clock)
 
-    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
-        subscriber = self._subscriber
-        assert subscriber is not None
+    def end_main_phase(self) -> None:
+        assert self._subscriber is not None
+        self._subscriber.is_main_phase = False
 
-        def note_end(ctx: Context) -> NextOp:
-            answer = generator.next(ctx)
-            subscriber.is_main_phase = answer is not None
-            return answer
-
-        if phase == "final":
-            return phases(generator, each(lambda ctx: None if subscriber.finish() else later(ctx, ctx.time + POLL_NS)))
-        return Modified(generator, note_end) if phase == "main" else generator
+    def finish(self) -> bool:
+        assert self._subscriber is not None
+        return self._subscriber.finish()
 
     def recording(self) -> Recording | None:
         return self._subscriber.recording() if self._subscriber else None

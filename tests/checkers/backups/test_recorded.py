@@ -18,8 +18,10 @@ from quorumquake.harness.core import backups
 from quorumquake.harness.core.backups import Announced, Flushed, Found, Ingested, Restored, Settled, Summed, crc64
 from quorumquake.harness.core.feed import ABSENT, Attempt, Complete, Outcome
 from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.reports.story.build import build_story
 
 HERE = Path(__file__).parent
 OTHER_VALUE = "other#0123456789abcdef#5"
@@ -217,6 +219,16 @@ def relations(folder):
     record = RunRecord(history, {"TiKV": ["9.0.0-beta.2"]}, folder=RunFolder(folder))
     labels = [recognise_anomaly(each, record, {}) for each in verdict.anomalies]
     return {(each.id, each.relation) for each in labels}
+
+
+def test_the_story_has_the_flushes_of_the_store_that_announced_too_much():
+    verdict = judge(entries_of("retried-flush"))
+    history = History.from_ops([Op(0, 0, 0, INVOKE, "read"), Op(0, 1, 0, OK, "read")])
+    results = Results(valid=False, verdicts=[verdict], cluster="docker")
+    story = build_story(RunFolder(HERE / "retried-flush"), results, history)
+    (store,) = {step.who for step in story.steps}
+    assert story.sentence.startswith(f"The store {store} announced")
+    assert [step.what for step in story.steps][-2:] == ["failed to flush", "finished a flush"]
 
 
 def test_a_checkpoint_after_a_retried_flush_is_recognised():

@@ -24,7 +24,7 @@ BOUND_MS = 30_000
 class Model:
     """A timestamp is the time in ms. The checkpoint follows it, unless the task is paused or stuck."""
 
-    def __init__(self):
+    def __init__(self, **options):
         self.file = io.BytesIO()
         self.record = BackupRecord(PREFIX, self.file.write)
         self.read = 0
@@ -37,7 +37,7 @@ class Model:
         self.lowest_of_stores = 2**63
         connection = Connection(self.ask, self.record)
         connection.now = asyncio.get_running_loop().now
-        self.coordinator = Coordinator(connection, OpenCommits(connection, self.read_more), Streams(1), self)
+        self.coordinator = Coordinator(connection, OpenCommits(connection, self.read_more), Streams(1), self, **options)
 
     def now(self):
         return 1000 + round(asyncio.get_running_loop().time() * 1000)
@@ -75,11 +75,11 @@ class Model:
         return self.coordinator.recording().garbage_limit
 
 
-def carry_out(during):
+def carry_out(during, **options):
     """Run the coordinator beside a main phase, and return its record."""
 
     async def main():
-        model = Model()
+        model = Model(**options)
         await model.coordinator.begin()
         task = asyncio.create_task(model.coordinator.run(BOUND_MS, changes_regions=False))
         await asyncio.sleep(20)
@@ -126,6 +126,16 @@ def test_garbage_collection_stays_below_the_safe_points_of_the_stores():
         assert model.limit() == model.lowest_of_stores
 
     carry_out(during)
+
+
+@pytest.mark.parametrize("upgrades", [False, True])
+def test_with_an_upgrade_the_last_restore_begins_with_the_first_backup(upgrades):
+    record = carry_out(lambda _: asyncio.sleep(300), upgrades=upgrades)
+    kinds = [each.what for each in record if isinstance(each, backups.Summed)]
+    assert (kinds.count("full backup") == 1) == upgrades
+    assert (kinds.count("increment") <= 8) == upgrades
+    assert sum(isinstance(each, backups.Restored) for each in record) > 5
+    assert isinstance(record[-1], Complete)
 
 
 def test_a_paused_task_is_resumed_and_its_reason_is_kept():

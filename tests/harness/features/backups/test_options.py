@@ -37,6 +37,7 @@ def test_the_bound_of_the_checkpoint_holds_whatever_the_users_file_says(plan, tm
         ({"cluster": "sim"}, "--cluster docker"),
         ({"workload": "raw"}, "is for transactions"),
         ({"commit": "pipelined"}, "pipelined"),
+        ({"version": "v6.1.0"}, "needs TiKV 7.5 or later"),
         ({"api_version": 2}, "API version 2"),
         ({"backups": False, "nemesis": "backup-storage"}, "needs --backups"),
     ],

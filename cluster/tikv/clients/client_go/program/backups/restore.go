@@ -41,7 +41,7 @@ func (c *coordinator) restore(ctx context.Context, r *request, _ *reply) error {
 		err := c.eachPart(ctx, tagged(piece.keys, r.Tag), func(ctx context.Context, p part) error {
 			metas, err := c.onEachReplica(ctx, p, c.downloader(p, piece.files, r.Tag))
 			if err == nil && len(metas) > 0 {
-				_, err = c.ingest(ctx, p, metas)
+				_, err = c.ingest(ctx, p, metas, false)
 			}
 			return err
 		})
@@ -111,7 +111,26 @@ func importFailure(failure *sst.Error) error {
 }
 
 // ingest adds uploaded files to a region. After an error that is no refusal, they may still take effect.
-func (c *coordinator) ingest(ctx context.Context, p part, metas []*sst.SSTMeta) (isRefused bool, _ error) {
+//
+// If the epoch has stayed, it sends the same files once more after an error, as BR does. With losesAnswer it also does
+// so after a success: a store cannot tell that from an answer that was lost.
+func (c *coordinator) ingest(ctx context.Context, p part, metas []*sst.SSTMeta, losesAnswer bool) (isRefused bool, _ error) {
+	isRefused, failure := c.ingestOnce(ctx, p, metas)
+	if failure == nil && !losesAnswer {
+		return false, nil
+	}
+	now, err := c.firstPart(ctx, p.keys)
+	if err != nil || now.region.Id != p.region.Id || now.region.RegionEpoch.String() != p.region.RegionEpoch.String() {
+		return isRefused, failure
+	}
+	isRefusedAgain, err := c.ingestOnce(ctx, now, metas)
+	if err == nil {
+		return false, nil
+	}
+	return isRefused && isRefusedAgain, failure
+}
+
+func (c *coordinator) ingestOnce(ctx context.Context, p part, metas []*sst.SSTMeta) (isRefused bool, _ error) {
 	got, err := sst.NewImportSSTClient(p.leader.conn).MultiIngest(ctx, &sst.MultiIngestRequest{Context: p.on(p.peer), Ssts: metas})
 	return isRefusal(got.GetError()), c.failureOf(ctx, err, got.GetError(), nil)
 }
@@ -148,7 +167,7 @@ func (c *coordinator) applyLog(ctx context.Context, r *request) error {
 	return nil
 }
 
-// ingestPairs makes one attempt to ingest r.Pairs at r.TS below r.Tag, as far as they lie in the region of the first.
+// ingestPairs uploads and ingests r.Pairs once, at r.TS below r.Tag, as far as they lie in the region of the first.
 // The reply counts these pairs.
 func (c *coordinator) ingestPairs(ctx context.Context, r *request, answer *reply) error {
 	answer.Refused = true
@@ -179,7 +198,7 @@ func (c *coordinator) ingestPairs(ctx context.Context, r *request, answer *reply
 		return got.GetMetas(), cmp.Or(err, importFailure(got.GetError()))
 	})
 	if err == nil {
-		answer.Refused, err = c.ingest(ctx, p, metas)
+		answer.Refused, err = c.ingest(ctx, p, metas, r.LosesAnswer)
 	}
 	return err
 }

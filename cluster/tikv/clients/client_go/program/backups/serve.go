@@ -41,6 +41,8 @@ type request struct {
 	Tag     []byte     `json:"tag"` // replaces the first bytes of each key, which gives a fresh range
 	Pairs   []pair     `json:"pairs"`
 	Open    []openTxns `json:"open"`
+
+	LosesAnswer bool `json:"loses_answer"` // of an ingest
 }
 
 type pair struct {
