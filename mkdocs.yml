@@ -101,6 +101,7 @@ nav:
       - reference/stalls.md
       - reference/storms.md
       - reference/backups.md
+      - reference/leaks.md
       - reference/failpoints.md
       - reference/inside-stores.md
       - reference/planted-bugs.md

@@ -21,6 +21,7 @@ if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none
     from quorumquake.cluster.hosts.inventory.file import HostsFile
     from quorumquake.cluster.hosts.pods.api import Namespace
     from quorumquake.cluster.proxy import Proxy
+    from quorumquake.harness.core.leaks import Reading, Usage
     from quorumquake.harness.core.reach import Reach
     from quorumquake.harness.history.kept_data import KeptData
 
@@ -51,6 +52,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         probes: returns the requests of probes, if the cluster is simulated.
         message_recorder: the relay between the stores, if the run has one.
         backup_folder: after ``start``, the folder that all stores share, if the run has backups.
+        holdings: measures the stores, if they were made for this run.
     """
 
     meter: Meter | None = None
@@ -74,6 +76,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     probes: Callable[[], Probes] | None = None
     message_recorder: RecordsMessages | None = None
     backup_folder: BackupFolder | None = None
+    holdings: Holdings | None = None
 
 
 def facilities_of(cluster: Cluster) -> Facilities:
@@ -106,6 +109,22 @@ class Meter(Protocol):
 
     async def close(self) -> None:
         """Stop counting."""
+        ...
+
+
+class Holdings(Protocol):
+    """Measures what the stores use and hold. ``time_ns`` is the time for the entries."""
+
+    def bounds_ms(self) -> dict[str, int]:
+        """Return how long an idle store may keep each of ``leaks.HOLDINGS``."""
+        ...
+
+    async def usage(self, time_ns: int, may_read_disks: Callable[[], bool]) -> list[Usage]:
+        """Measure each store that runs."""
+        ...
+
+    async def read(self, time_ns: int, nodes: Collection[str] | None, suspects: Collection[str]) -> list[Reading]:
+        """Read these idle stores, or all. The readings of the ``suspects`` also name their removed replicas."""
         ...
 
 

@@ -25,6 +25,7 @@ from quorumquake.cluster.api import (
 from quorumquake.cluster.api.inside_stores import DAMAGE_FILES
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import Facilities
+from quorumquake.cluster.found_docker import layout_of
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
 from quorumquake.cluster.hosts.docker import locality, remote
@@ -38,7 +39,6 @@ from quorumquake.cluster.hosts.docker.logs import ContainerLogs
 from quorumquake.cluster.hosts.docker.memory_plan import MemoryPlan
 from quorumquake.cluster.hosts.docker.objects import (
     BACKUP_FOLDER,
-    FoundCluster,
     create_network,
     find_cluster,
     folder_of,
@@ -58,6 +58,7 @@ from quorumquake.cluster.tikv.damaged_stores import DamagedStores
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.handovers import Handovers
+from quorumquake.cluster.tikv.holdings import StoreHoldings
 from quorumquake.cluster.tikv.labelled import in_zones_of, wait_for_spread
 from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec
 from quorumquake.cluster.tikv.leases import why_no_drift
@@ -342,6 +343,9 @@ class DockerCluster(TikvCluster):
         """Return the cluster's optional parts: metrics reader, proxy, node upgrader and configuration messages."""
         notes = tuple if self._origin == "existing" else self.setup.notes
         save = partial(save_data, self.hosts.values(), self.layout.options)
+        holdings = StoreHoldings(
+            self.api, self.hosts, self.servers.name_at, self.setup.leak_timers, shares_machine=self.shares_machine
+        )
         return msgspec.structs.replace(
             super().facilities(),
             upgrades=self.upgrades,
@@ -352,6 +356,7 @@ class DockerCluster(TikvCluster):
             message_recorder=self.relay if self.needs_relay else None,
             backup_folder=self.backups.paths,
             postpone_stop=self.postpone_stop,
+            holdings=holdings if self._origin == "for a run" else None,
             save_data=save if self._origin == "for a run" else None,
         )
 
@@ -570,21 +575,6 @@ class DockerCluster(TikvCluster):
             "engine": self._engine.version + ("" if self.shares_machine else " (remote)"),
             **self.facts,
         }
-
-
-def layout_of(found: FoundCluster) -> ClusterLayout | None:
-    """The layout of a cluster that exists; None if its network is missing or has no valid options."""
-    with contextlib.suppress(msgspec.MsgspecError):
-        options = msgspec.json.decode(found.options, type=DockerOptions)
-        return ClusterLayout(found.name, options, tuple(NodeSpec(*node) for node in found.nodes))
-    return None
-
-
-def is_orphaned(found: FoundCluster) -> bool:
-    """Whether the creator of a cluster has ended, and it was created for one run or never completed."""
-    layout = layout_of(found)
-    completed = layout is not None and found.started >= layout.options.pd + layout.options.kv
-    return not found.creator_runs and not (found.stays and completed)
 
 
 def engine_answers() -> bool:

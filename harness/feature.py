@@ -88,6 +88,7 @@ class RunState:
     warnings: list[str] = field(default_factory=list)
     stops: dict[StopMode, str] = field(default_factory=dict)  # the first reason for each way to stop
     attachments: dict[str, list[bytes]] = field(default_factory=dict)
+    got_signal: Callable[[], bool] = bool
 
 
 @dataclass(frozen=True)
@@ -131,6 +132,10 @@ class Run:
     def stop(self, how: StopMode, reason: str) -> None:
         """End the run early. Of several calls with the same ``how``, the first reason counts."""
         self._state.stops.setdefault(how, reason)
+
+    def is_asked_to_stop(self) -> bool:
+        """Return whether the user has asked the run to end. A feature that waits after the last operation must ask."""
+        return self._state.got_signal()
 
     def is_stopping(self, how: StopMode) -> bool:
         """Return whether a feature has called ``stop`` with this way to end."""

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from statistics import median
 from typing import Final
 from urllib.parse import quote
 
 import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.leaks import MEASURES
 from quorumquake.harness.core.text import count, duration, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
@@ -26,6 +28,7 @@ from quorumquake.harness.outcomes.comparison import (
 )
 from quorumquake.harness.outcomes.lockstep import LockstepFinding, LockstepSearches
 from quorumquake.reports.html import render_page
+from quorumquake.reports.leaks import amount
 from quorumquake.reports.many_runs import runs_headline
 from quorumquake.reports.text_page import Page
 from quorumquake.reports.upgrade import COST_HEADS
@@ -41,6 +44,7 @@ _COST_HEADLINES: Final = {
 }
 _WIDTHS: Final = (10, 10, 9, 16, 16, 14)  # of the columns of ``COST_HEADS`` on a terminal
 _HEADS: Final = ("median of the runs", "A", "B", "change", "interval", "")
+_USAGE_HEADS: Final = ("stores; decides no verdict", "A", "B")
 
 
 def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
@@ -58,6 +62,7 @@ def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
     for row in (_HEADS, *map(difference_cells, comparison.differences)):
         label, a, b, change, interval, state = row
         text.add(f"{label:<32}{a:>8}{b:>8}{change:>7}{interval:>18} {state}".rstrip())
+    _add_usage(text, comparison)
     if comparison.known:
         text.blank()
     for each in comparison.known:
@@ -75,6 +80,27 @@ def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
         text.blank()
         text.verbatim("page", str(page))
     return text.text().rstrip("\n")
+
+
+def _usage_rows(comparison: Comparison) -> list[tuple[str, ...]]:
+    """Return the median of the runs' peaks for each measure, and how many runs had each leak that is only reported."""
+    sides = comparison.sides.values()
+    rows = []
+    for measure, words in MEASURES.items():
+        peaks = [[run.peaks[measure] for run in side.runs if measure in run.peaks] for side in sides]
+        if any(peaks):
+            rows.append((f"peak of {words}", *(amount(measure, median(each)) if each else "-" for each in peaks)))
+    leaks = sorted({name for side in sides for run in side.runs for name in run.leaks})
+    return rows + [
+        (name, *(count(sum(name in run.leaks for run in side.runs), "run") for side in sides)) for name in leaks
+    ]
+
+
+def _add_usage(text: Page, comparison: Comparison) -> None:
+    if rows := _usage_rows(comparison):
+        text.blank()
+        for label, a, b in (_USAGE_HEADS, *rows):
+            text.add(f"{label:<32}{a:>8}{b:>8}")
 
 
 def _add_lockstep(text: Page, searches: LockstepSearches | None) -> None:
@@ -140,6 +166,8 @@ def render_comparison(comparison: Comparison, page: Path) -> str:
         facts=_facts(comparison),
         anomalies=[msgspec.structs.astuple(each) for each in comparison.anomalies],
         known=[msgspec.structs.astuple(each) for each in comparison.known],
+        usage_heads=_USAGE_HEADS,
+        usage=_usage_rows(comparison),
         cost_heads=COST_HEADS,
         runs={name: (_runs(side), side.runs) for name, side in sides.items()},
         heads=_HEADS,

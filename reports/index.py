@@ -32,6 +32,7 @@ from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.reports import wording
 from quorumquake.reports.explorer.embed import inline_script
 from quorumquake.reports.html import render_page
+from quorumquake.reports.leaks import leak_words
 from quorumquake.reports.rules import reported_words
 from quorumquake.reports.run_facts import DATE, merged_facts, run_facts
 from quorumquake.reports.run_warnings import warnings_of
@@ -122,10 +123,11 @@ def _read_run(folder: RunFolder, base: Path) -> IndexedRun:
     run.verdict = verdict_of(results.exit_code) if results.stage == "judged" else "unfinished"
     run.findings = _findings(results)
     run.sentence = next(iter(run.findings.values()), "") or _outcome(results)
-    run.sentence += reported_words(results) + _warnings(results)
+    run.sentence += reported_words(results) + leak_words(results) + _warnings(results)
     for each in results.only_reported():
         sentence = upper_first(printable(each.explanation.removeprefix(f"{each.name}: "), _TEXT))
-        run.findings[f"Broken rule {printable(each.rule, _NAME)}, only reported"] = sentence
+        title = f"Broken rule {printable(each.rule, _NAME)}" if each.rule else printable(each.name, _NAME)
+        run.findings[f"{title}, only reported"] = sentence
     run.anomalies = wording.anomaly_counts(results.counts())
     run.advice = "" if run.link else shlex.join(["quorumquake", "report", str(folder.path)])
     return run

@@ -43,7 +43,7 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
         facts["reached"] = ", ".join([count(summary.states, "state"), *events])
         facts["rules"] = _rule_totals(summary)
     triggers = "; ".join(each.phrase for each in summary.left_out)
-    untested = [", ".join(summary.untested), triggers and f"because of known bugs: {triggers}"]
+    untested = [_untried(summary), ", ".join(summary.untested), triggers and f"because of known bugs: {triggers}"]
     if any(untested):
         facts["untested"] = "; ".join(filter(None, untested))
     known = [_totals(each) for each in summary.known]
@@ -51,6 +51,10 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     return SearchOverview(
         summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known, summary.progress, notes
     )
+
+
+def _untried(summary: RoundsSummary) -> str:
+    return f"no round had {listed(summary.untried, 'or')}" if summary.untried else ""
 
 
 def _known_notes(summary: RoundsSummary) -> Iterator[tuple[str, str]]:
@@ -105,6 +109,7 @@ def _in_short(summary: RoundsSummary) -> str:
         screen.fact("faults", fault_totals(summary.faults))
         screen.optional("progress", trend(summary.progress) if summary.progress else "")
         screen.optional("rules", _rule_totals(summary) if summary.messages else "")
+    screen.fact("not tested", _untried(summary))
     screen.fact("not tested", some_of(summary.untested))
     if summary.left_out:
         screen.fact("not tested", f"{count(len(summary.left_out), 'trigger')} of known bugs, because of --only-new")

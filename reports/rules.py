@@ -29,7 +29,7 @@ def rule_limits(rules: RuleResults) -> list[str]:
 
 def reported_words(results: Results) -> str:
     """Return a space and a sentence on the broken rules that do not count for the verdict; empty if there are none."""
-    labels = [printable(each.rule, _NAME) for each in results.only_reported()]
+    labels = [printable(each.rule, _NAME) for each in results.only_reported() if each.rule]
     if not labels:
         return ""
     rules = f"{'rule' if len(labels) == 1 else 'rules'} {listed(labels)}"

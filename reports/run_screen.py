@@ -28,6 +28,7 @@ from quorumquake.reports.fault_wording import in_force_words
 from quorumquake.reports.findings import add_known_notices
 from quorumquake.reports.first_screen import COLUMNS, FirstScreen, fault_totals, fit, some_of
 from quorumquake.reports.leading import leading
+from quorumquake.reports.leaks import leak_sentence, leak_totals, reported_leaks
 from quorumquake.reports.model_table import boundary
 from quorumquake.reports.reach import event_count, unseen_words
 from quorumquake.reports.rules import rule_heading, rule_totals
@@ -133,7 +134,7 @@ def _reasons_of(checker: str, note: str) -> list[str]:
 
 
 def _add_findings(screen: FirstScreen, results: Results) -> None:
-    """Add each kind of anomaly, each broken rule that fails nothing, and each accepted bug."""
+    """Add each kind of anomaly, each broken rule and leak that fails nothing, and each accepted bug."""
     anomalies = results.anomalies()
     label = "tolerated" if results.valid is True else "found"  # by the promised model, or by --client-anomalies
     totals = results.counts()
@@ -148,6 +149,8 @@ def _add_findings(screen: FirstScreen, results: Results) -> None:
     for broken in results.broken_rules():
         if broken.label in reported:
             screen.notice("rule", f"{rule_heading(broken)}; {_status(broken.recognised)}", 2)
+    for leak in reported_leaks(results):
+        screen.notice("leak", f"{leak.name}, only reported. {leak_sentence(leak)}", 2)
     add_known_notices(screen, entries_of([results.known]))
 
 
@@ -187,6 +190,7 @@ def _add_tested(screen: FirstScreen, results: Results, seen: Overview, folder: R
         events = [event_count(row, times) for row, times in results.reach.counts.items() if times]
         screen.optional("reached", some_of(events))
     screen.optional("rules", rule_totals(results.rules) if results.rules else "")
+    screen.optional("leaks", leak_totals(results.leaks) if results.leaks and results.leaks.released else "")
     if results.valid is True:
         screen.fact("holds", some_of(boundary(results.models).get("holds", [])))
 

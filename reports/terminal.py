@@ -39,6 +39,7 @@ from quorumquake.reports.epoch_words import epoch_lines
 from quorumquake.reports.fault_wording import outage_faults
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
 from quorumquake.reports.leading import with_leading_first
+from quorumquake.reports.leaks import leak_sentence, leak_totals, reported_leaks
 from quorumquake.reports.model_table import as_text, boundary_words, promised, read_levels
 from quorumquake.reports.reach import missed_line, reach_lines
 from quorumquake.reports.rules import rule_totals
@@ -107,6 +108,7 @@ def run_text(
         page.entry(name, words)
     _add_availability(page, seen, leaders)
     _add_reach(page, results)
+    _add_leaks(page, results)
     _add_exits(page, results)
     _add_client(page, results)
     _add_checkers(page, results)
@@ -118,6 +120,13 @@ def run_text(
     if run:
         _add_run_folder(page, run, replay_options)
     return page.text()
+
+
+def _add_leaks(page: Page, results: Results) -> None:
+    if results.leaks:
+        page.entry("leaks", leak_totals(results.leaks))
+    for leak in reported_leaks(results):
+        page.entry("", leak_sentence(leak))
 
 
 def _add_reach(page: Page, results: Results) -> None:

@@ -31,6 +31,7 @@ from quorumquake.harness.history.server_exits import ServerExit, equal_failures
 from quorumquake.reports.blame import culprit_words, origin_words
 from quorumquake.reports.known import known_labels, recognition_words
 from quorumquake.reports.leading import leading
+from quorumquake.reports.leaks import leak_words
 from quorumquake.reports.rules import reported_words
 from quorumquake.reports.statistics import Overview
 
@@ -134,8 +135,8 @@ def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> s
 
 
 def remarks(results: Results) -> str:
-    """Return sentences on who is to blame, on known bugs, and on rules that fail nothing, each after a space."""
-    return origin_words(results) + recognition_words(results) + reported_words(results)
+    """Return sentences on who is to blame, on known bugs, and on what is only reported, each after a space."""
+    return origin_words(results) + recognition_words(results) + reported_words(results) + leak_words(results)
 
 
 def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> str:
@@ -153,7 +154,11 @@ def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> s
         measured = "".join(
             f" {upper_first(verdict.details[MEASURED])}." for verdict in results.verdicts if MEASURED in verdict.details
         )
-        passed = "Every check of the history passed." if results.broken_rules() else "Every check passed."
+        passed = (
+            "Every check of the history passed."
+            if results.only_reported() or results.broken_rules()
+            else "Every check passed."
+        )
         passed = "No other anomaly was found." if known_labels(results.known) else passed
         return f"{passed}{measured} {done}.{ignored}{_never_verified_words(results)}"
     reasons = _reasons(results)

@@ -105,14 +105,15 @@ _OLD_SETTINGS: Final = {
     "raft-engine": "enable enable-log-recycle memory-limit purge-threshold target-file-size",
     "raftdb": "max-background-jobs max-open-files",
     "raftstore": """
-        abnormal-leader-missing-duration apply-max-batch-size apply-pool-size apply-yield-write-size cmd-batch
-        hibernate-regions inspect-interval lock-cf-compact-bytes-threshold lock-cf-compact-interval
-        max-entry-cache-warmup-duration max-leader-missing-duration max-peer-down-duration merge-check-tick-interval
-        merge-max-log-gap messages-per-tick pd-heartbeat-tick-interval pd-store-heartbeat-tick-interval
-        peer-stale-state-check-interval raft-base-tick-interval raft-election-timeout-ticks raft-entry-cache-life-time
-        raft-heartbeat-ticks raft-log-gc-count-limit raft-log-gc-size-limit raft-log-gc-threshold
-        raft-log-gc-tick-interval raft-max-inflight-msgs raft-max-size-per-msg raft-store-max-leader-lease
-        raft-write-size-limit region-split-check-diff report-region-buckets-tick-interval snap-generator-pool-size
+        abnormal-leader-missing-duration apply-max-batch-size apply-pool-size apply-yield-write-size
+        cleanup-import-sst-interval cmd-batch hibernate-regions inspect-interval lock-cf-compact-bytes-threshold
+        lock-cf-compact-interval max-entry-cache-warmup-duration max-leader-missing-duration max-peer-down-duration
+        merge-check-tick-interval merge-max-log-gap messages-per-tick pd-heartbeat-tick-interval
+        pd-store-heartbeat-tick-interval peer-stale-state-check-interval raft-base-tick-interval
+        raft-election-timeout-ticks raft-entry-cache-life-time raft-heartbeat-ticks raft-log-gc-count-limit
+        raft-log-gc-size-limit raft-log-gc-threshold raft-log-gc-tick-interval raft-max-inflight-msgs
+        raft-max-size-per-msg raft-store-max-leader-lease raft-write-size-limit region-split-check-diff
+        report-region-buckets-tick-interval snap-gc-timeout snap-generator-pool-size snap-mgr-gc-tick-interval
         split-region-check-tick-interval store-io-pool-size store-max-batch-size store-pool-size
     """,
     "readpool.unified": "max-tasks-per-worker max-thread-count min-thread-count",

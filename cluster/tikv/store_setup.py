@@ -23,7 +23,7 @@ from quorumquake.cluster.tikv.release_notices import bug_notices, limit_notices,
 from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.storm_settings import storm_settings
-from quorumquake.cluster.tikv.timers import timers_of
+from quorumquake.cluster.tikv.timers import LeakTimers, leak_timers_of, timers_of
 from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, UNPERSISTED_LIMIT, can_vary, draw_settings
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
@@ -135,6 +135,10 @@ class StoreSetup:
     def timers(self) -> Timers:
         """Return the timers that decide the bound for stalls."""
         return timers_of(self._chosen, self._fitted["pd"].settings)
+
+    def leak_timers(self) -> LeakTimers:
+        """Return the timers that decide the bounds for leaks, from the file that a store gets."""
+        return leak_timers_of(parse_toml(self.config("tikv").decode("utf-8-sig", "replace"), "the configuration"))
 
     def serves_only_raw_keys(self) -> bool:
         """Return whether the stores refuse transactions."""

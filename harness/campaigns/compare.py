@@ -27,6 +27,7 @@ from quorumquake.harness.run.stored import check_of, judge_run
 from quorumquake.nemesis.registry import expand
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
 from quorumquake.reports.console import as_json, show
+from quorumquake.reports.leaks import reported_leaks
 from quorumquake.reports.run_facts import merged_facts, run_facts
 from quorumquake.reports.statistics import measure, overview, recoveries
 from quorumquake.reports.upgrade import steps_in
@@ -221,4 +222,6 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
         measures=measures,
         history_sha256=results.history_sha256,
         known=[f"{each.label} ({each.anomaly})" for each in results.known if each.covers],
+        peaks=results.leaks.peaks if results.leaks else {},
+        leaks=sorted({each.name for each in reported_leaks(results)}),
     )

@@ -19,7 +19,7 @@ WRONG_DATA: Final = "wrong data"
 # The checkers whose anomalies are not about the data that TiKV gave to the clients.
 _OF_OTHER_MATTERS: Final = frozenset(
     ("client-anomaly", "client-errors", "client-library", "settling", "progress", "upgrade", "recovery", "placement",
-     "tikv-backups")
+     "tikv-backups", "leaks")
 )  # fmt: skip
 _SUMMARY: Final = 1_000  # characters
 _BACKTRACE: Final = re.compile(r" \[backtrace=.*?(?= \[location=|$)")
@@ -69,7 +69,7 @@ def findings_of(results: Results) -> list[Finding]:
 
 
 def reported_findings(results: Results) -> list[Finding]:
-    """Return a finding for each broken rule that neither fails the run nor is accepted."""
+    """Return a finding for each broken rule and each leak that neither fails the run nor is accepted."""
     return [replace(finding_of(each), only_reported=True) for each in results.only_reported()]
 
 

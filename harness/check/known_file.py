@@ -15,6 +15,7 @@ from quorumquake.checkers.run.server_exits import CRASH, UNREADABLE
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import UsageError, require_names, similar_name, unknown_name
 from quorumquake.harness.core.known import KnownAnomaly, contains, without_numbers
+from quorumquake.harness.core.leaks import LEAKED
 from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.reports.known import draft_entry
@@ -120,7 +121,7 @@ def general_text(anomaly: Anomaly) -> str:
 
     It is empty for a crash whose reason is not known: the text would cover every other crash.
     """
-    if anomaly.name == BROKEN_RULE:  # its first sentence has the rule and the cause
+    if anomaly.name == BROKEN_RULE or anomaly.name.startswith(LEAKED):  # its first sentence has all that repeats
         return split_explanation(anomaly)[0].partition(". ")[0]
     if anomaly.name not in _ANY_EXIT:
         return _generalised(split_explanation(anomaly)[0].removeprefix(f"In epoch {anomaly.epoch}, "))

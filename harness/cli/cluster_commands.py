@@ -8,6 +8,7 @@ import re
 from pathlib import Path
 from typing import Any
 
+from quorumquake.cluster.found_docker import is_orphaned, layout_of
 from quorumquake.cluster.hosts.docker.debug_images import remove_unused_images
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.locality import shares_machine
@@ -15,7 +16,7 @@ from quorumquake.cluster.hosts.docker.objects import FoundCluster, clusters_with
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_abandoned_folders
 from quorumquake.cluster.hosts.docker.remote import require_unlocked
 from quorumquake.cluster.restored_docker import RestoredCluster
-from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned, layout_of
+from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.campaigns.tally import PROGRAMS, Tally, kind_of_search, read_tally, search_folder_at
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config.cluster_choice import KEPT, parse_cluster

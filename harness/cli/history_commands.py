@@ -167,8 +167,11 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _CheckMessag
     path = Path(target)
     if not path.exists():
         raise UsageError(f"there is no run or history at {target}")
-    if options.broken_rules == "fail" and (EpochFolder.at(path) or not in_run_folder(path)):
-        raise UsageError(f"--broken-rules fail needs the folder of a whole run, and {target} is none")
+    failing = [
+        name for name, how in (("broken-rules", options.broken_rules), ("leaks", options.leaks)) if how == "fail"
+    ]
+    if failing and (EpochFolder.at(path) or not in_run_folder(path)):
+        raise UsageError(f"--{failing[0]} fail needs the folder of a whole run, and {target} is none")
     if in_run_folder(path) or EpochFolder.at(path):
         return _outcome_of_run(target, options, report)
     keep_freed_memory()
@@ -209,7 +212,14 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
     announce_run(folder, options)
     before = read_results(folder)
     results, history = check_again(
-        folder, options, before.interrupted, report, known, only_new=options.only_new, broken_rules=options.broken_rules
+        folder,
+        options,
+        before.interrupted,
+        report,
+        known,
+        only_new=options.only_new,
+        broken_rules=options.broken_rules,
+        leaks=options.leaks,
     )
     results.failure = before.failure  # the history does not show it
     error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP, NOT_UNDONE)) else ""
@@ -219,7 +229,7 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
         folder.write_json(folder.results, results)
     except EnvironmentFailure as failure:  # the folder may be read-only; the verdict is still printed
         error = str(failure)
-    has_own_terms = known is not None or options.only_new or options.broken_rules or options.model
+    has_own_terms = known is not None or options.only_new or options.broken_rules or options.leaks or options.model
     is_stale = bool(has_own_terms) or (results.valid, results.counts()) != (before.valid, before.counts())
     output = run_output(results, history, options, folder, target, is_report_stale=is_stale)
     return _CheckMessage(output=output, error=error, code=results.exit_code)

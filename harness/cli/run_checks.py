@@ -39,6 +39,7 @@ def check_again(
     *,
     only_new: bool = False,
     broken_rules: str | None = None,
+    leaks: str | None = None,
 ) -> tuple[Results, History]:
     """Check a stored run. For a long run, save the outcome of each epoch and print the progress.
 
@@ -50,6 +51,7 @@ def check_again(
         known: the anomalies that the user accepts; None keeps the run's own list.
         only_new: whether the user accepts the shipped findings, even if the run did not.
         broken_rules: replaces the run's ``--broken-rules``.
+        leaks: replaces the run's ``--leaks``.
     """
     pace = Pace()
 
@@ -61,7 +63,9 @@ def check_again(
 
     models = options.model if options else ()
     deadline = search_deadline(options) if options else math.inf
-    check = check_of(read_spec(folder), models, deadline, known, only_new=only_new, broken_rules=broken_rules)
+    check = check_of(
+        read_spec(folder), models, deadline, known, only_new=only_new, broken_rules=broken_rules, leaks=leaks
+    )
     return check_run(check, folder, interrupted=interrupted, report=report, on_epoch=on_epoch)
 
 

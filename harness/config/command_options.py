@@ -89,6 +89,7 @@ class CheckOptions(HistoryOptions, DetailedOutput):
     broken_rules: str | None = option(
         None, choice("report", "fail"), "Whether a broken rule of TiKV fails a run. [default: as in the run]"
     )
+    leaks: str | None = option(None, choice("report", "fail"), "Whether a leak fails a run. [default: as in the run]")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -117,7 +118,7 @@ class ExploreOptions(DetailedOutput):
     time_limit_s: float | None = option(
         None,
         DURATION,
-        "Time after which no further round or generation of runs begins. [default: 1h in Docker, or no limit]",
+        "Time for all rounds, or after which no generation of runs begins. [default: 1h in Docker, or no limit]",
     )
     until_found: bool = option(False, FLAG, "Stop at the first anomaly.")
     scheduler: str = option("", SCHEDULER, "Let the workers of this dask scheduler carry out the runs.")
@@ -182,6 +183,7 @@ ONLY_IN_ROUNDS: Final = (
         for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data", "backups")
     }
     | OF_RULES
+    | {"leaks": RUN["leaks"]}
     | SERVERS
 )
 FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {

@@ -312,6 +312,12 @@ class RunOptions:
         "Whether a broken rule in the messages between the stores fails the run. [default: report]",
         off=None,
     )
+    leaks: str | None = check_option(
+        None,
+        choice("report", "fail"),
+        "Whether a store that keeps snapshots, requests, files or replicas fails the run. [default: report]",
+        off=None,
+    )
     client_anomalies: str = check_option(
         "unknown",
         choice("unknown", "fail", "ignore"),

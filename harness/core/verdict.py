@@ -217,6 +217,22 @@ def worst(validities: Iterable[Validity]) -> Validity:
     return True
 
 
+class Leaks(msgspec.Struct):
+    """What the idle stores held at the end of a run. The keys are those of ``leaks.HOLDINGS`` and ``leaks.MEASURES``.
+
+    Attributes:
+        found: the leaks, whether or not they fail the run.
+        released: the stores that have given each holding back.
+        not_judged: the other stores, with the reasons.
+        peaks: the most that any store used during the run.
+    """
+
+    found: list[Anomaly] = []
+    released: dict[str, list[str]] = {}
+    not_judged: dict[str, str] = {}
+    peaks: dict[str, int] = {}
+
+
 Stage = Literal["running", "recorded", "judged"]
 
 
@@ -245,6 +261,7 @@ class Results(msgspec.Struct):
         reach: what the servers did during a run; unset if the cluster cannot say.
         left_out: the nemeses of ``all`` for which the run had no time; unset if there are none.
         rules: the check of the messages between the stores; unset if the run has no record of them.
+        leaks: unset if the run has not measured its stores.
     """
 
     schema_version: int = 1
@@ -270,6 +287,7 @@ class Results(msgspec.Struct):
     reach: Reach | msgspec.UnsetType = msgspec.UNSET
     left_out: list[str] | msgspec.UnsetType = msgspec.UNSET
     rules: RuleResults | msgspec.UnsetType = msgspec.UNSET
+    leaks: Leaks | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts, beginning with the invalid verdicts."""
@@ -293,9 +311,11 @@ class Results(msgspec.Struct):
         return next((each for each in self.broken_rules() if each.label == anomaly.rule), None)
 
     def only_reported(self) -> list[Anomaly]:
-        """Return an anomaly for each broken rule that is neither in a verdict nor accepted."""
-        judged = {each.rule for each in (*self.anomalies(), *self.accepted())}
-        return [Anomaly.of_rule(each) for each in self.broken_rules() if each.label not in judged]
+        """Return an anomaly for each broken rule and each leak that is neither in a verdict nor accepted."""
+        judged = [*self.anomalies(), *self.accepted()]
+        rules, explained = {each.rule for each in judged}, {each.explanation for each in judged}
+        leaks = [each for each in self.leaks.found if each.explanation not in explained] if self.leaks else []
+        return [Anomaly.of_rule(each) for each in self.broken_rules() if each.label not in rules] + leaks
 
     def assumptions(self) -> list[str]:
         """Return what a valid verdict rests on, or leaves unchecked, as phrases. Other verdicts have none."""

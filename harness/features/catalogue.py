@@ -21,6 +21,7 @@ from quorumquake.harness.features.give_up import GiveUp
 from quorumquake.harness.features.kept_data import KeptDataSection
 from quorumquake.harness.features.known import Known
 from quorumquake.harness.features.leaders import LeaderWatch
+from quorumquake.harness.features.leaks import LeakWatch
 from quorumquake.harness.features.library_blame import LibraryBlame
 from quorumquake.harness.features.message_recording import MessageRecording
 from quorumquake.harness.features.other_system import OtherSystem
@@ -38,6 +39,7 @@ from quorumquake.harness.features.upgrade.feature import Upgrade
 FEATURES: list[type[Feature]] = [
     Upgrade,  # first, because it replaces the main phase
     StormRanges,  # likewise
+    LeakWatch,  # before all that hold something in a store, so that it ends after them
     Extension,
     WindDown,  # after the features that prolong the main phase, so that it ends them too
     ResourceWatch,

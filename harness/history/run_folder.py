@@ -35,6 +35,7 @@ FEED = "feed.jsonl"
 BACKUPS = "backups.jsonl"
 PROBES = "probes.jsonl"
 STORM_RECORD = "storm.jsonl"
+USAGE = "usage.jsonl"
 REQUESTS = "requests.bin"
 MESSAGES = "messages.bin"
 EXITS = "exits.json"
@@ -74,6 +75,7 @@ class RunFolder:
         self.backups = path / BACKUPS
         self.probes = path / PROBES
         self.storm = path / STORM_RECORD
+        self.usage = path / USAGE
         self.requests = path / REQUESTS
         self.messages = path / MESSAGES
         self.exits = path / EXITS

@@ -48,6 +48,8 @@ class ComparedRun(msgspec.Struct):
         verdict: ``valid``, ``anomaly``, ``unknown`` or ``failed``.
         measures: as of ``reports.statistics.measure``, with the recovery after each kind of fault.
         known: the bugs that explain further anomalies, see ``--known``.
+        peaks: the most that any store used, as in ``Leaks``. These decide no verdict.
+        leaks: the names of the leaks that are only reported.
     """
 
     folder: str
@@ -58,6 +60,8 @@ class ComparedRun(msgspec.Struct):
     measures: dict[str, float]
     history_sha256: str
     known: list[str] = []
+    peaks: dict[str, int] = {}
+    leaks: list[str] = []
 
 
 class Side(msgspec.Struct):

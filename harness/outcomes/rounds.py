@@ -8,6 +8,7 @@ from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import Recognition, link_label
+from quorumquake.harness.core.leaks import LEAKED
 from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.outcomes.known import KnownEntry
@@ -91,7 +92,8 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         """Return it as an entry of the list of findings."""
         program = self.scenario if self.scenario.endswith(".json") else ""
         text = f"{self.summary} {self.harm}".rstrip()
-        only_reported = self.name in (BROKEN_RULE, LOST_LOCK) and self.code == ExitCode.VALID
+        may_be_reported = self.name in (BROKEN_RULE, LOST_LOCK) or self.name.startswith(LEAKED)
+        only_reported = may_be_reported and self.code == ExitCode.VALID
         finding = Finding(self.name, self.signature, text, program, (), self.recognised, only_reported)
         return ListedFinding(finding, self.code, f"in {count(len(self.rounds), 'round')}", self.repeat, self.folder)
 
@@ -114,6 +116,7 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         progress: the rounds in the order in which they ended, each with the number of states that it added.
         report: the path of the search's page; empty if there is none.
         left_out: the triggers of known bugs that no round had, because of ``--only-new``.
+        untried: the possible sorts of which no round has ended, as phrases.
     """
 
     folder: str
@@ -136,3 +139,4 @@ class RoundsSummary(msgspec.Struct, frozen=True):
     progress: list[RoundProgress] = []
     report: str = ""
     left_out: list[LeftOut] = []
+    untried: list[str] = []

@@ -80,7 +80,7 @@ class LiveRun:
         if cluster.pd_addresses or facilities_of(cluster).recipe:  # a client can hang, crash or be killed
             assert folder is not None
             self._pool = _make_pool(plan, folder, self._wrappers, features.settings.collects_garbage)
-        self._state = RunState()
+        self._state = RunState(got_signal=lambda: self._stop.requested)
         self.warnings = self._state.warnings
         self.attachments = self._state.attachments
         self._run = Run(features, cluster, workload, plan.schedule, folder, watcher, self._pool, self._state)

@@ -40,6 +40,7 @@ def check_of(
     *,
     only_new: bool = False,
     broken_rules: str | None = None,
+    leaks: str | None = None,
 ) -> Check:
     """Make the ``Check`` for the histories of a run.
 
@@ -50,8 +51,9 @@ def check_of(
         known: the accepted anomalies; None: the entries that the spec has stored.
         only_new: whether to accept today's shipped findings, instead of those that the spec has stored, if any.
         broken_rules: replaces the spec's ``--broken-rules``.
+        leaks: replaces the spec's ``--leaks``.
     """
-    spec = dataclasses.replace(spec, broken_rules=broken_rules) if broken_rules else spec
+    spec = dataclasses.replace(spec, broken_rules=broken_rules or spec.broken_rules, leaks=leaks or spec.leaks)
     spec = dataclasses.replace(spec, only_new=True, shipped=None) if only_new else spec
     spec = spec if known is None else dataclasses.replace(spec, accepted=tuple(known))
     return Check(features_of(spec), models, deadline)

@@ -74,7 +74,7 @@ class CleanCopy:
             self._copy(_copy_unchanged, *messages)
         if not self.hides_cluster:
             self._copy(self._clean_json, source.reach)
-            self._copy(self._clean_json_lines, source.feed, source.backups, source.probes, source.storm)
+            self._copy(self._clean_json_lines, source.feed, source.backups, source.probes, source.storm, source.usage)
             self._copy(_clean_log, *sorted(source.logs.glob("*.log")), source.clients)
         self._copy(_copy_unchanged, *messages)
         if source.is_long:

@@ -1,7 +1,8 @@
-"""A search of a released version continues with the rounds that fb8234cf draws, and its tally keeps its fields."""
+"""A search of a released version continues with new rounds, and its tally keeps its fields."""
 
 import gzip
 import json
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,6 @@ from quorumquake.harness.campaigns.tally import TALLY, continued, write_tally
 from quorumquake.harness.config.command_options import FIXED_IN_ROUNDS
 from quorumquake.harness.core.errors import ExitCode
 from tests.compat.test_searches_and_evidence import as_json, is_kept
-from tests.support.released_rounds import only_released_sorts
 
 FILES = Path(__file__).parent / "files"
 TALLIES = {
@@ -26,18 +26,24 @@ def resumed(folder):
     return continued(folder, RoundsTally, FIXED_IN_ROUNDS, {})
 
 
-@pytest.mark.parametrize(("release", "counters"), [("61a251f0", [37, 12, 0]), ("fb8234cf", [31, 5, 9])])
-def test_a_resumed_search_draws_what_it_drew_before(tmp_path, monkeypatch, release, counters):
-    only_released_sorts(monkeypatch)
+@pytest.mark.parametrize("release", TALLIES)
+def test_a_resumed_search_repeats_no_round_and_keeps_counting(tmp_path, release):
     (tmp_path / TALLY).write_bytes(TALLIES[release])
-    for line in (FILES / f"fb8234cf/rounds-after-{release}.jsonl").read_text().splitlines():
+    before = resumed(tmp_path)
+    for _ in range(12):
         tally = resumed(tmp_path)
         recipe = draw_next(tally)
-        assert json.loads(line).items() <= as_json(recipe).items()
+        assert recipe not in [each.recipe for each in tally.rounds]
         tally.rounds.append(Round(tally.drawn, recipe, ExitCode.VALID, testing_s=90))
         write_tally(tmp_path, tally)
     written = json.loads((tmp_path / TALLY).read_text())
-    assert [written[name] for name in ("drawn", "banks_added", "outages_drawn")] == counters
+    new = Counter(each.recipe.sort for each in tally.rounds[-12:])
+    assert new.keys() >= {"single-requests", "programs"}
+    assert [written[name] for name in ("drawn", "banks_added", "outages_drawn")] == [
+        before.drawn + 12,
+        before.banks_added + new["bank"],
+        before.outages_drawn + new["outage"],
+    ]
 
 
 def test_a_tally_keeps_its_fields_and_each_finding_its_command(tmp_path):

@@ -6,14 +6,14 @@ from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.rounds import deep_run
-from quorumquake.harness.campaigns.rounds.catalogue import SORTS, sort_of
+from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
 from quorumquake.harness.campaigns.rounds.draw import turn_of
 from quorumquake.harness.campaigns.rounds.guide import Guide
 from quorumquake.harness.campaigns.rounds.one_round import RoundResult, run_round
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode
 from tests.support.scripted_worker import Scripted
 
@@ -23,15 +23,13 @@ def plan_round(order, out):
     return sort_of(replace(order.recipe, sort=order.recipe.sort or "guided")).plan(order, out)
 
 
-def draw_in_turn(tally, number, nemeses):
-    """Draw the round that has this number among the guided rounds, the focused ones and those of programs."""
-    tally = replace(tally, nemeses=tuple(nemeses))
-    guide = Guide(tally.rounds)
-    for sort in SORTS:
-        turn = turn_of(sort, tally, number, guide)
-        if sort.shares_turns and sort.is_possible_with(tally.given) and sort.is_due(turn):
-            return replace(sort.draw(turn), sort=sort.name)
-    raise AssertionError("no sort is due")
+def draw_of(sort, tally, drawn=0, nemeses=None):
+    """Return the round that a sort draws after ``drawn`` others; None if it has none for this search."""
+    tally = replace(tally, nemeses=tuple(tally.nemeses if nemeses is None else nemeses), sorts_drawn={sort: drawn})
+    chosen = sort_of(Recipe("", 0, sort=sort))
+    turn = turn_of(chosen, tally, Guide(tally.rounds))
+    is_able = chosen.is_possible_with(tally.given) and chosen.can_draw(turn)
+    return replace(chosen.draw(turn), sort=sort) if is_able else None
 
 
 def search_in_memory(sort, folder, rounds, bug=None):

@@ -25,6 +25,7 @@ from quorumquake.harness.config.command_options import SHRINK, ShrinkOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import CLIENT, SERVERS, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.leaks import LEAKED
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
@@ -70,6 +71,8 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
     options = options_in_docker(spec, read_description(source), of_runs) | {"time-limit": length_s}
     if anomaly.rule:  # a variant without Raft faults must record too, and its scenario must fail
         options |= {"record-messages": True, "broken-rules": "fail"}
+    if anomaly.name.startswith(LEAKED):
+        options["leaks"] = "fail"
     scenarios = VariantScenarios(spec, options)
 
     history = history_of(check_of(spec), source)

@@ -6,6 +6,7 @@ from typing import Final
 
 from quorumquake.harness.campaigns.rounds.sort import Sort
 from quorumquake.harness.campaigns.rounds.sorts.added_bank import AddedBank
+from quorumquake.harness.campaigns.rounds.sorts.backups import WithBackups
 from quorumquake.harness.campaigns.rounds.sorts.focused import Focused
 from quorumquake.harness.campaigns.rounds.sorts.follow_up import FollowUp
 from quorumquake.harness.campaigns.rounds.sorts.guided import Guided
@@ -17,16 +18,18 @@ from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import printable
 
-# A search offers each round to the sorts in this order, and the first one that is due draws it.
+# A search first tries each sort once, in this order. After the bank, those come first that have found most in a minute
+# (docs/explanation/scores.md).
 SORTS: Final[tuple[Sort, ...]] = (
     AddedBank(),
     FollowUp(),
     SingleRequests(),
     Storms(),
-    WithOutage(),
-    Programs(),
     Focused(),
-    Guided(),  # always due, so it stays the last
+    Programs(),
+    WithBackups(),
+    WithOutage(),
+    Guided(),  # the usual sort, which stays the last
 )
 
 

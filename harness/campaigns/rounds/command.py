@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import secrets
+import time
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -66,6 +67,8 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         EnvironmentFailure: no machine can carry out rounds.
     """
     options = ExploreOptions(**fields_of(EXPLORE, typed))
+    limits = limits_of(options)
+    deadline = time.monotonic() + limits.time_s
     if idle := [name for name in typed if name in RUN and RUN[name].needs == SIM]:
         raise UsageError(f"--{idle[0]} needs {SIM}")
     typed = with_topology_read(typed)
@@ -99,15 +102,17 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         codes = []
         is_stopped = False
         try:
-            source = Rounds(folder, tally, options.round_time_s, sample.accepted, corpus, version=common.version)
-            is_stopped = carry_out(source, usable, limits_of(options))
+            source = Rounds(
+                folder, tally, options.round_time_s, sample.accepted, corpus, version=common.version, deadline=deadline
+            )
+            is_stopped = carry_out(source, usable, limits)
         except (EnvironmentFailure, OSError) as error:
             say(describe(error)[0])
             codes.append(ExitCode.ENVIRONMENT)
         if is_stopped := is_stopped or is_stopping():
             codes.append(ExitCode.INTERRUPTED)
         code = worst_code([*codes, code_of_search(tally)])
-        summary = summarise_search(folder, tally, code, interrupted=is_stopped)
+        summary = summarise_search(folder, tally, code, interrupted=is_stopped, version=common.version)
         summary = msgspec.structs.replace(summary, report=write_search_page(rounds_overview(summary)))
         show(as_json(summary) if options.format == "json" else rounds_text(summary, details=options.details))
         return write_for_ci(rounds_overview(summary).outcomes(), junit_file, code)

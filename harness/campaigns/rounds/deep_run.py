@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.cluster.tikv.releases import OLDEST, is_older
 from quorumquake.harness.campaigns.rounds.choices import RAW
 from quorumquake.harness.campaigns.rounds.groups import why_no_data
 from quorumquake.harness.campaigns.rounds.order import RoundOrder, failed_round, folder_in
@@ -21,7 +22,7 @@ from quorumquake.harness.check.findings import findings_of, reported_findings
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
-from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.errors import ExitCode, QuorumquakeError
 from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import Op
@@ -59,6 +60,16 @@ class DeepRun(Sort):
         if order.recipe.theme and (faults := self.theme_faults(order.recipe.theme, plan)) is not None:
             plan = plan_run(dataclasses.replace(plan.spec, faults=faults))
         return msgspec.structs.replace(plan, schedule=without_lacking(plan.schedule, order.version))
+
+    def why_not_planned(self, order: RoundOrder) -> str:
+        """Return why this machine cannot plan a round, or why its TiKV is too old for one; empty if all is well."""
+        if is_older(order.version, OLDEST):
+            return f"TiKV {order.version} is too old"
+        try:
+            plan_run(self.spec(order))
+        except QuorumquakeError as error:
+            return str(error)
+        return ""
 
     def run(self, order: RoundOrder, scratch: str) -> Round:
         """Carry out the deep run of a round below ``scratch``, and write a scenario that repeats the run."""
@@ -154,8 +165,8 @@ def summarise_run(order: RoundOrder, finished: Finished) -> Round:
     if ended.code == ExitCode.VALID and order.recipe.nemeses and not verified:
         ended.code = ExitCode.UNKNOWN
         ended.findings = [Finding(UNKNOWN, "no fault", "no fault of the round was verified")]
+    ended.findings += reported_findings(results)
     if results.rules:
-        ended.findings += reported_findings(results)
         ended.messages, ended.rule_checks = results.rules.messages, results.rules.checked
     return ended
 

@@ -1,59 +1,69 @@
-"""Draws the next round of a search: offers it to each sort of round, and lets the first one that is due draw it."""
+"""Draws the next round of a search, from the sort whose turn it is."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 
 from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.rounds.catalogue import SORTS, reserved_nemeses
 from quorumquake.harness.campaigns.rounds.guide import Guide
+from quorumquake.harness.campaigns.rounds.length import fits
 from quorumquake.harness.campaigns.rounds.sort import Sort, Turn
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.campaigns.rounds.turns import next_sort
 from quorumquake.harness.core.rng import Streams
 
 
 def draw_next(
-    tally: RoundsTally, running: Sequence[Round] = (), corpus: Sequence[Round] = (), version: str = ""
-) -> Recipe:
-    """Draw the next round of a search, and count it in the tally.
+    tally: RoundsTally,
+    running: Sequence[Round] = (),
+    corpus: Sequence[Round] = (),
+    version: str = "",
+    *,
+    left_s: float = math.inf,
+    length_s: float | None = None,
+) -> Recipe | None:
+    """Draw the next round of a search, and count it in the tally. Return None if no round fits into the time.
 
     Args:
         tally: the search so far.
         running: the rounds that other machines are carrying out, with their planned lengths.
         corpus: the rounds of earlier searches.
         version: the version that TiKV reports; by default its tag counts.
+        left_s: the time until the search must end.
+        length_s: the length of each round, if the user has fixed it.
     """
     guide = Guide([*corpus, *tally.rounds, *running])
-    possible = [sort for sort in SORTS if sort.is_possible_with(tally.given)]
-    turns = {
-        sort: turn_of(sort, tally, _offered_so_far(sort, tally) + 1, guide, running=running, version=version)
-        for sort in possible
-    }
-    only = [sort for sort in possible if sort.is_only_sort(turns[sort])]
-    chosen = only[0] if only else next(sort for sort in possible if sort.is_due(turns[sort]))
+    turns = _offered(tally, guide, running, version)
+    fitting = [sort for sort in turns if fits(sort, tally.rounds, left_s, length_s)]
+    if not fitting:
+        return None
+    chosen = next_sort(fitting, tally, guide)
     recipe = chosen.draw(turns[chosen])
     tally.count_round(chosen.name)
     return replace(recipe, sort=recipe.sort or chosen.name)
 
 
+def untried_sorts(tally: RoundsTally, version: str = "") -> list[Sort]:
+    """Return the sorts that could share the time of this search, and of which no round has ended."""
+    ended = {each.recipe.sort for each in tally.rounds}
+    return [sort for sort in _offered(tally, Guide(()), (), version) if not sort.is_urgent and sort.name not in ended]
+
+
 def draw_sample(tally: RoundsTally) -> Recipe:
     """Draw a usual round without faults, to try the user's options before the search begins."""
     usual = SORTS[-1]
-    turn = turn_of(usual, replace(tally, nemeses=()), 0, Guide(tally.rounds))
-    return replace(usual.draw(turn), sort=usual.name)
+    return replace(usual.draw(turn_of(usual, replace(tally, nemeses=()), Guide(tally.rounds))), sort=usual.name)
 
 
-def turn_of(
-    sort: Sort, tally: RoundsTally, number: int, guide: Guide, *, running: Sequence[Round] = (), version: str = ""
-) -> Turn:
-    """Return the turn of a sort that has this number."""
+def turn_of(sort: Sort, tally: RoundsTally, guide: Guide, *, running: Sequence[Round] = (), version: str = "") -> Turn:
+    """Return the next turn of a sort. Its random numbers do not depend on the turns of the other sorts."""
     drawn = tally.sorts_drawn.get(sort.name, 0)
-    streams = Streams(tally.seed)
     return Turn(
-        number=number,
         drawn=drawn,
-        stream=streams("round", number) if sort.shares_turns else streams(sort.name, drawn + 1),
+        stream=Streams(tally.seed)(sort.name, drawn + 1),
         tally=tally,
         running=running,
         given={**tally.given, "version": version} if version else tally.given,
@@ -63,7 +73,9 @@ def turn_of(
     )
 
 
-def _offered_so_far(sort: Sort, tally: RoundsTally) -> int:
-    """Return the number of rounds that this sort, a later one in the list, or one that shares its turns has drawn."""
-    counted = {*SORTS[SORTS.index(sort) :], *(each for each in SORTS if each.shares_turns and sort.shares_turns)}
-    return sum(tally.sorts_drawn.get(each.name, 0) for each in counted)
+def _offered(tally: RoundsTally, guide: Guide, running: Sequence[Round], version: str) -> dict[Sort, Turn]:
+    """Return the sorts that can draw the next round, in the order of the catalogue."""
+    possible = [sort for sort in SORTS if sort.is_possible_with(tally.given)]
+    turns = {sort: turn_of(sort, tally, guide, running=running, version=version) for sort in possible}
+    only = [sort for sort in possible if sort.is_only_sort(turns[sort])]
+    return {sort: turns[sort] for sort in only[:1] or [sort for sort in possible if sort.can_draw(turns[sort])]}

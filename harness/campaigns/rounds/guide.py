@@ -59,7 +59,7 @@ class Guide:
         self._yields: dict[str, list[int]] = defaultdict(list)  # the worth of the rounds with each ingredient
         self._hope = 1
         for each in rounds:
-            worth = self._worth(each)
+            worth = self.worth(each)
             self._hope = max(self._hope, 2 * worth)
             for ingredient in _ingredients(each.recipe):
                 self._yields[ingredient].append(worth)
@@ -103,12 +103,13 @@ class Guide:
         """Draw a recipe to vary, by the worth of its round; None if no round of these workloads has a rare state."""
         # A variant would lose the theme of a round, and the sort of that round draws the theme again anyway.
         judged = [each for each in self._rounds if each.has_verdict and not each.recipe.theme]
-        bounds = list(accumulate(self._worth(each) if each.recipe.workload in workloads else 0 for each in judged))
+        bounds = list(accumulate(self.worth(each) if each.recipe.workload in workloads else 0 for each in judged))
         if len(judged) < _FRESH_ROUNDS or not bounds[-1]:
             return None
         return judged[bisect.bisect_right(bounds, stream.below(bounds[-1]))].recipe
 
-    def _worth(self, ended: Round) -> int:
+    def worth(self, ended: Round) -> int:
+        """Return how many rare states a round has reached, weighted by their rarity."""
         if not ended.has_verdict:  # rounds like it would often prove nothing
             return 0
         return sum(

@@ -38,5 +38,7 @@ def new_rules(tally: RoundsTally) -> dict[str, list[Round]]:
 
 def harm_in(ended: Round) -> str:
     """Return the name of a round's anomaly that is neither a broken rule nor a known bug; empty if there is none."""
-    names = (each.name for each in ended.findings if each.name != BROKEN_RULE and not each.match)
+    names = (
+        each.name for each in ended.findings if each.name != BROKEN_RULE and not (each.match or each.only_reported)
+    )
     return next(names, "") if ended.code == ExitCode.ANOMALY else ""

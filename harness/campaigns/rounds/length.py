@@ -1,4 +1,4 @@
-"""Chooses how long a round tests, from the time that earlier rounds needed to start, stop and check."""
+"""Chooses how long a round tests, from the time that is left, and that earlier rounds needed to start and stop."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from statistics import median
 from typing import Final
 
+from quorumquake.harness.campaigns.rounds.sort import Sort
 from quorumquake.harness.campaigns.rounds.tally import Round
 
 _TESTING_PER_OVERHEAD: Final = 4  # so the overhead is a fifth of the time
@@ -23,3 +24,19 @@ def next_length_s(rounds: Sequence[Round]) -> int:
     overhead_s = sum(each.overhead_s for each in rounds) + expected_s
     missing_s = _TESTING_PER_OVERHEAD * overhead_s - sum(each.testing_s for each in rounds)
     return min(max(math.ceil(missing_s), SHORTEST_S), _LONGEST_S)
+
+
+def fits(sort: Sort, rounds: Sequence[Round], left_s: float, fixed_s: float | None) -> bool:
+    """Return whether a round of this sort can end within ``left_s``. The user may have fixed its length."""
+    return (fixed_s or sort.shortest_s) + _overhead_s(sort, rounds) <= left_s
+
+
+def length_within(sort: Sort, rounds: Sequence[Round], left_s: float, waiting: int) -> int:
+    """Return how long a round tests, so that the search ends on time and has time for the ``waiting`` other sorts."""
+    available_s = left_s / (1 + waiting) - _overhead_s(sort, rounds)
+    return math.floor(min(next_length_s(rounds), max(available_s, sort.shortest_s)))
+
+
+def _overhead_s(sort: Sort, rounds: Sequence[Round]) -> float:
+    measured = [each.overhead_s for each in rounds if each.testing_s and each.recipe.sort == sort.name]
+    return _OVERHEAD_MARGIN * median(measured or [sort.overhead_s])

@@ -44,7 +44,7 @@ class TallyBySort(Tally, kw_only=True):
         if self.drawn and not self.sorts_drawn:
             follow_ups = sum(map(len, self.follow_ups.values()))
             counts = {"bank": self.banks_added, "follow-up": follow_ups, "outage": self.outages_drawn}
-            # The other three sorts share their turns, so only the sum of their rounds matters.
+            # The other rounds count as guided, so each of the remaining sorts gets a round soon.
             self.sorts_drawn = counts | {"guided": max(0, self.drawn - sum(counts.values()))}
 
     def count_round(self, sort: str) -> None:

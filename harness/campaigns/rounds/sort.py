@@ -1,4 +1,4 @@
-"""The interface of a sort of round: when it is due, what it draws, how it runs, and how its findings repeat."""
+"""The interface of a sort of round: when it can draw, what it draws, how it runs, and how its findings repeat."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.shipped import Trials
 from quorumquake.harness.run.plan import Plan
 
-_NOT_OF_LOAD: Final = {*SERVERS, *OF_RULES, "client-anomalies", "known", "only-new", "no-keep-data"}
+_NOT_OF_LOAD: Final = {*SERVERS, *OF_RULES, "leaks", "client-anomalies", "known", "only-new", "no-keep-data"}
 
 
 def leaves_load_open(given: Mapping[str, Any]) -> bool:
@@ -31,8 +31,7 @@ class Turn:
     """The next round of a search, as the search offers it to one sort.
 
     Attributes:
-        number: counts the rounds that were offered to this sort, from 1.
-        drawn: how many of the earlier ones this sort has drawn.
+        drawn: how many rounds this sort has drawn so far.
         stream: the random numbers for this round.
         tally: the search so far.
         running: the rounds that other machines are carrying out, with their planned lengths.
@@ -42,7 +41,6 @@ class Turn:
         guide: estimates which recipes reach new states.
     """
 
-    number: int
     drawn: int
     stream: Stream
     tally: RoundsTally
@@ -75,27 +73,35 @@ class Repeat(NamedTuple):
 class Sort(ABC):
     """A sort of round. It keeps no state, because a search resumes from its tally and runs rounds on other machines.
 
-    Derive a sort from ``DeepRun`` if its rounds are runs of a workload. Then ``is_due`` and ``draw`` are enough.
+    Derive a sort from ``DeepRun`` if its rounds are runs of a workload. Then ``can_draw`` and ``draw`` are enough.
 
     Attributes:
         name: its name in tallies, which must never change.
+        title: its rounds, for the user.
         trials: the trials that its rounds consist of. ``--only-new`` leaves out the triggers of known bugs in those.
         own_nemeses: nemeses that no other sort may draw. A search without ``--nemesis`` has them.
         ruled_out_by: the options with which the search draws no such round, and says so.
         theme_phrase: how a search prints the theme of a round.
-        shares_turns: all sorts with this flag have the same ``Turn.number``, and so divide these turns among them.
+        is_urgent: whenever it can draw, it precedes the sorts that share the time.
+        weight: multiplies its share of the time.
+        shortest_s: a round must test for that long to reach a verdict.
+        overhead_s: the estimate for the rest of a round's time, until the search has measured that.
     """
 
     name: ClassVar[str]
+    title: ClassVar[str]
     trials: ClassVar[Trials]
     own_nemeses: ClassVar[tuple[str, ...]] = ()
     ruled_out_by: ClassVar[tuple[str, ...]] = ()
     theme_phrase: ClassVar[str] = "({})"
-    shares_turns: ClassVar[bool] = False
+    is_urgent: ClassVar[bool] = False
+    weight: ClassVar[int] = 1
+    shortest_s: ClassVar[int] = 45
+    overhead_s: ClassVar[int] = 35
 
     @abstractmethod
-    def is_due(self, turn: Turn) -> bool:
-        """Return whether this sort takes the round. Otherwise the search offers the round to the next sort."""
+    def can_draw(self, turn: Turn) -> bool:
+        """Return whether this sort has a round to offer. ``turns.py`` chooses among the sorts that have one."""
 
     @abstractmethod
     def draw(self, turn: Turn) -> Recipe:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import io
+import math
+import time
 import zipfile
 from collections import Counter
 from collections.abc import Callable
@@ -15,11 +17,11 @@ from msgspec.structs import replace
 from quorumquake.harness.campaigns.loop import Counted, Source, WorkerFailure
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
-from quorumquake.harness.campaigns.rounds.draw import draw_next
+from quorumquake.harness.campaigns.rounds.draw import draw_next, untried_sorts
 from quorumquake.harness.campaigns.rounds.groups import anomaly_groups, deserves_folder, why_no_data
 from quorumquake.harness.campaigns.rounds.guide import Guide, new_states
 from quorumquake.harness.campaigns.rounds.left_out import without_triggers
-from quorumquake.harness.campaigns.rounds.length import next_length_s
+from quorumquake.harness.campaigns.rounds.length import length_within
 from quorumquake.harness.campaigns.rounds.one_round import RoundResult, run_round
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
@@ -49,6 +51,7 @@ class Rounds(Source[RoundResult]):
         accepted: the entries of ``--known``.
         corpus: that of ``--corpus``.
         version: the version that TiKV reports; by default its tag counts.
+        deadline: by ``time.monotonic``, when the last round must have ended. The first round begins in any case.
     """
 
     def __init__(
@@ -60,6 +63,7 @@ class Rounds(Source[RoundResult]):
         corpus: Corpus | None = None,
         *,
         version: str = "",
+        deadline: float = math.inf,
     ) -> None:
         self._folder = folder
         self._tally = tally
@@ -67,21 +71,29 @@ class Rounds(Source[RoundResult]):
         self._accepted = accepted
         self._corpus = corpus
         self._version = version
+        self._deadline = deadline
         self._drawn = 0
         self._running: dict[int, Round] = {}  # as they are planned, by their places in the loop
         self._failed_starts: Counter[Worker] = Counter()
         self._add_failpoints()  # a resumed search knows its build already
 
-    def draw(self, worker: Worker) -> Callable[[], RoundResult]:
-        """Draw and announce the next round."""
+    def draw(self, worker: Worker) -> Callable[[], RoundResult] | None:
+        """Draw and announce the next round, if one fits into the time."""
         tally = self._tally
         corpus = self._corpus.rounds if self._corpus else ()
-        recipe = without_triggers(draw_next(tally, list(self._running.values()), corpus, self._version), tally)
-        length_s = self._length_s or next_length_s(tally.rounds)
+        left_s = self._deadline - time.monotonic()
+        running = list(self._running.values())
+        limit_s = left_s if self._drawn else math.inf
+        recipe = draw_next(tally, running, corpus, self._version, left_s=limit_s, length_s=self._length_s)
+        if recipe is None:
+            return None
+        recipe = without_triggers(recipe, tally)
+        sort = sort_of(recipe)
+        waiting = sum(not tally.sorts_drawn.get(each.name) for each in untried_sorts(tally, self._version))
+        length_s = self._length_s or length_within(sort, tally.rounds, left_s, waiting)
         scratch = None if worker.address else str(self._folder)
         groups = anomaly_groups(tally.rounds)
         order = RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, groups, self._version)
-        sort = sort_of(recipe)
         order = replace(order, length_s=sort.length_s(order))
         self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
         self._drawn += 1

@@ -12,6 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
+from quorumquake.harness.campaigns.rounds.draw import untried_sorts
 from quorumquake.harness.campaigns.rounds.groups import rounds_by_finding
 from quorumquake.harness.campaigns.rounds.guide import new_states
 from quorumquake.harness.campaigns.rounds.harm import harm_words
@@ -44,8 +45,10 @@ def code_of_search(tally: RoundsTally) -> ExitCode:
     return worst_code([code, ExitCode.UNKNOWN]) if is_blind else code
 
 
-def summarise_search(folder: Path, tally: RoundsTally, code: ExitCode, *, interrupted: bool = False) -> RoundsSummary:
-    """Add up the rounds of a search that ends with the exit code ``code``."""
+def summarise_search(
+    folder: Path, tally: RoundsTally, code: ExitCode, *, interrupted: bool = False, version: str = ""
+) -> RoundsSummary:
+    """Add up the rounds of a search that ends with the exit code ``code``, on a TiKV that reports ``version``."""
     rounds = tally.rounds
     reached: Counter[str] = Counter()
     faults: Counter[str] = Counter()
@@ -76,6 +79,7 @@ def summarise_search(folder: Path, tally: RoundsTally, code: ExitCode, *, interr
         rule_checks=sum(each.rule_checks for each in rounds),
         progress=progress,
         left_out=tally.left_out,
+        untried=[sort.title for sort in untried_sorts(tally, version)],
     )
 
 

@@ -129,7 +129,7 @@ def test_outages_leave_the_bank_its_share_and_a_bank_that_cannot_start_leaves_th
         recipe = draw_next(tally)
         tally.rounds.append(Round(number, recipe, ExitCode.UNKNOWN, testing_s=90 * (recipe.workload != "bank")))
     assert 4 <= sum(each.recipe.workload == "bank" for each in tally.rounds) <= 10
-    assert rounds_with("outage", tally) >= 4
+    assert rounds_with("outage", tally) >= 2
 
 
 def test_raw_gets_only_faults_that_need_no_transaction(tmp_path, monkeypatch):

@@ -14,7 +14,7 @@ from quorumquake.harness.campaigns.simulated.draw import RunSearch
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
-from tests.support.rounds import draw_in_turn, plan_round
+from tests.support.rounds import draw_of, plan_round
 
 GIVEN = {"client": "client-go"}
 
@@ -34,8 +34,8 @@ def turns(**given):
 def test_outages_come_between_the_other_rounds():
     tally = RoundsTally(1, "bank", {}, nemeses=(*usual_nemeses(), "outage"), outages=tuple(OUTAGES))
     drawn = [draw_next(tally) for _ in range(12)]
-    assert [number for number, each in enumerate(drawn, 1) if each.theme in OUTAGES] == [2, 5, 8, 11]
-    usual = [draw_in_turn(tally, number, usual_nemeses()) for number in range(1, 9)]
+    assert [number for number, each in enumerate(drawn, 1) if each.theme in OUTAGES] == [2, 4, 7, 10]
+    usual = [draw_of("guided", tally, number) for number in range(8)]
     assert [each for each in drawn if each.theme not in OUTAGES] == usual
 
 

@@ -1,4 +1,4 @@
-"""A seed of ``explore --cluster docker`` keeps its rounds, and these keep their runs, so that users can repeat it."""
+"""A seed of ``explore --cluster docker`` keeps its rounds and their runs, unless a change means to draw others."""
 
 import hashlib
 import random
@@ -124,25 +124,25 @@ def _released_sorts_without_engine(monkeypatch):
 
 
 def test_a_seed_draws_the_same_rounds(tmp_path):
-    assert drawn_digest("plain", [0], tmp_path) == "cfbae65deec0"
+    assert drawn_digest("plain", [0], tmp_path) == "b7984424c464"
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "expected"),
     {
-        "plain": "83205e9a4184",
-        "three machines": "76c51c9f2e02",
-        "a corpus": "3131f90a2404",
-        "only new": "5676d5529874",
-        "a workload": "408864b2e1c1",
-        "raw": "885adc518126",
-        "a fixed mode": "741a93f6948e",
+        "plain": "6953865eaa16",
+        "three machines": "423550f3741a",
+        "a corpus": "9d868c9d1584",
+        "only new": "b0dba105e4a9",
+        "a workload": "eecf5639e3f4",
+        "raw": "b4c25701d7c6",
+        "a fixed mode": "48cb453a3bda",
         "only outages": "c7772ffcd1d5",
         "outages and kills": "18c5d5a337e7",
-        "no outages": "e1cb94eff106",
-        "a topology": "c4dc94052987",
-        "an old release": "3a77556f2228",
+        "no outages": "376d3c1bb783",
+        "a topology": "197a2f539038",
+        "an old release": "be876480c10b",
     }.items(),
 )
 def test_many_seeds_draw_the_same_rounds(tmp_path, name, expected):
@@ -153,15 +153,15 @@ def test_many_seeds_draw_the_same_rounds(tmp_path, name, expected):
 @pytest.mark.parametrize(
     ("name", "expected"),
     {
-        "plain": "b2f4d24d6628",
-        "only new": "7595bdd99c18",
-        "a workload": "186f49151fbc",
-        "raw": "7ca16122e8d5",
-        "a fixed mode": "97096d056a8a",
+        "plain": "3612852423ea",
+        "only new": "85e7934b6ea9",
+        "a workload": "4c08bbbb0ad2",
+        "raw": "e78a487d665d",
+        "a fixed mode": "1a2e368c7604",
         "only outages": "e828c59b9ee5",
         "outages and kills": "a43bf0988e7f",
-        "a topology": "595190d5825c",
-        "an old release": "a3e3b282f5cd",
+        "a topology": "479ee61ec37d",
+        "an old release": "4e48dc4b0deb",
     }.items(),
 )
 def test_the_rounds_have_the_same_runs_and_programs(tmp_path, monkeypatch, name, expected):

@@ -16,7 +16,6 @@ from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.request_steps import BASIC, KINDS
 from quorumquake.reports.rounds import rounds_text
-from tests.support.released_rounds import only_released_sorts
 from tests.support.request_results import BROKEN, made_up_searches
 from tests.support.rounds import search_in_memory
 
@@ -40,18 +39,9 @@ def own(**given):
 
 @pytest.mark.parametrize("lengths", [(120,), (90, 600), (600, 90)])
 def test_the_bank_begins_and_single_requests_follow_and_return(lengths):
-    drawn = recipes(rounds=16, lengths=lengths)
+    drawn = recipes(rounds=24, lengths=lengths)
     assert [each.workload for each in drawn[:2]] == ["bank", SINGLE_REQUESTS]
-    assert [each.nemeses for each in drawn if each.sort == SORT] == [(), ()]
-
-
-def test_the_other_sorts_keep_their_seeds(monkeypatch):
-    def seeds(rounds):
-        return [(each.sort, each.seed) for each in recipes(rounds=rounds) if each.sort in ("programs", "outage")]
-
-    with_requests = seeds(20)
-    only_released_sorts(monkeypatch)
-    assert with_requests[:5] == seeds(20)[:5]
+    assert [each.nemeses for each in drawn if each.sort == SORT][:2] == [(), ()]
 
 
 @pytest.mark.parametrize(

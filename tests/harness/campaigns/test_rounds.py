@@ -45,7 +45,7 @@ from quorumquake.harness.run.clusters import settings_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.reports.rounds import rounds_text
-from tests.support.rounds import draw_in_turn, plan_round
+from tests.support.rounds import draw_of, plan_round
 from tests.support.scripted_worker import Scripted
 
 POOL = ("partition", "kill", "pause", "clock", "requests", "raft", "churn")
@@ -53,23 +53,22 @@ BANK = Recipe("bank", 1)
 
 
 def recipes(tally, nemeses=POOL, number=400):
-    """The first rounds that have no focus, programs or raw keys."""
-    drawn = (draw_in_turn(tally, each, nemeses) for each in range(3 * number))
-    return list(islice((each for each in drawn if each.workload not in ("fuzz", "raw") and not each.theme), number))
+    """The first guided rounds without raw keys."""
+    drawn = (draw_of("guided", tally, each, nemeses) for each in range(3 * number))
+    return list(islice((each for each in drawn if each.workload != "raw"), number))
 
 
 @pytest.mark.parametrize(
-    ("workload", "given", "rounds"),
-    [(None, {"version": "v8.1.0"}, 2), ("bank", {}, 0), (None, {"commit": "async"}, 0), (None, {"nemesis": POOL}, 0)],
+    ("workload", "given", "has_programs"),
+    [(None, {"version": "v8.1.0"}, 1), ("bank", {}, 0), (None, {"commit": "async"}, 0), (None, {"nemesis": POOL}, 0)],
 )
-def test_some_rounds_run_programs_unless_the_user_has_chosen_the_load(workload, given, rounds):
-    drawn = [draw_in_turn(RoundsTally(1, workload, given), each, POOL).workload for each in range(1, 13)]
-    assert drawn.count("fuzz") == rounds
+def test_some_rounds_run_programs_unless_the_user_has_chosen_the_load(workload, given, has_programs):
+    assert bool(draw_of("programs", RoundsTally(1, workload, given), 0, POOL)) == has_programs
 
 
 def focused(given, nemeses=None, seed=1):
-    drawn = (draw_in_turn(RoundsTally(seed, None, given), each, nemeses or usual_nemeses()) for each in range(1, 16))
-    return {each.theme: each for each in drawn if each.theme}
+    drawn = (draw_of("focused", RoundsTally(seed, None, given), each, nemeses or usual_nemeses()) for each in range(5))
+    return {each.theme: each for each in drawn if each}
 
 
 def test_each_focus_comes_in_turn_and_repeats_only_its_kind(tmp_path, monkeypatch):
@@ -258,11 +257,11 @@ def searched(folder, machines, typed, tally=None):
 
 @pytest.mark.long
 def test_a_search_names_what_a_bug_needs_and_keeps_ten_folders(tmp_path):
-    tally = searched(tmp_path, [Scripted(with_bug), Scripted(with_bug)], {"runs": 200})
+    tally = searched(tmp_path, [Scripted(with_bug), Scripted(with_bug)], {"runs": 280})
     tally.nemeses += ("stop",)
     summary = summarise_search(tmp_path, tally, ExitCode.ANOMALY)
     (finding,) = summary.findings
-    assert (summary.rounds, summary.untested) == (200, ["stop"])
+    assert (summary.rounds, summary.untested) == (280, ["stop"])
     assert [each.trait for each in finding.shared] == ["--commit one-phase", "--nemesis kill"]
     assert len(finding.rounds) > len(finding.folders) == 10
     assert {str(path) for path in tmp_path.iterdir() if path.is_dir()} == set(finding.folders)

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.folders import drafted_entries, open_anomalies, write_search_report
-from quorumquake.harness.campaigns.rounds.catalogue import sort_of
+from quorumquake.harness.campaigns.rounds.catalogue import SORTS, sort_of
 from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
 from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
 from quorumquake.harness.campaigns.rounds.draw import draw_next
@@ -47,7 +47,9 @@ def valid_round(number, *found):
 
 
 def search_after(*found, workload=None, given=None, nemeses=None):
-    return RoundsTally(1, workload, given or {}, 1, [valid_round(1, *found)], nemeses or usual_nemeses())
+    """Return a search that has drawn a round of each sort, of which one has ended."""
+    tally = RoundsTally(1, workload, given or {}, 1, [valid_round(1, *found)], nemeses or usual_nemeses())
+    return replace(tally, sorts_drawn={sort.name: 1 for sort in SORTS if not sort.is_urgent})
 
 
 def drawn(tally, rounds):
@@ -89,6 +91,11 @@ def test_the_variant_of_a_focused_round_in_an_older_tally_is_focused_and_says_wh
     said = capsys.readouterr().err
     assert "(only raft-kill)" in said
     assert "broken rule safe-ts" in said
+
+
+def test_a_rule_gets_only_its_first_variant_before_each_sort_has_had_a_round():
+    tally = replace(search_after(broken()), sorts_drawn={"bank": 1, "guided": 1})
+    assert [bool(each.purpose) for each in drawn(tally, 6)] == [True, False, False, False, True, True]
 
 
 def test_variants_keep_what_the_user_has_fixed():

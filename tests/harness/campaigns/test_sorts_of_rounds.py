@@ -19,11 +19,13 @@ class MadeUp(Sort):
     """Its second round finds an anomaly, and its third round raises an exception."""
 
     name = "made-up"
+    title = "made-up rounds"
     trials = "programs"
+    weight = 9
     ruled_out_by = ("kv",)
 
-    def is_due(self, turn):
-        return turn.number % 4 == 2
+    def can_draw(self, turn):
+        return turn.drawn < 3
 
     def draw(self, turn):
         return Recipe("made up", turn.drawn)
@@ -42,7 +44,7 @@ class MadeUp(Sort):
 
 def add_sort(monkeypatch):
     for module in (catalogue, draw):
-        monkeypatch.setattr(module, "SORTS", (MadeUp(), *module.SORTS))
+        monkeypatch.setattr(module, "SORTS", (module.SORTS[0], MadeUp(), *module.SORTS[1:]))
 
 
 def test_no_two_sorts_have_the_same_name():
@@ -51,16 +53,16 @@ def test_no_two_sorts_have_the_same_name():
 
 def test_a_sort_whose_rounds_are_no_runs_is_drawn_carried_out_and_repeated(tmp_path, monkeypatch):
     add_sort(monkeypatch)
-    summary = search_in_memory("made-up", tmp_path, 10)
-    assert [each.number for each in summary.progress if each.workload == "made up"] == [2, 6, 10]
+    summary = search_in_memory("made-up", tmp_path, 12)
+    first, second, third = (each.number for each in summary.progress if each.workload == "made up")
     lost, failed = summary.findings
-    assert (lost.rounds, lost.repeat) == ([6], f"quorumquake send {lost.scenario}")
+    assert (first, lost.rounds, lost.repeat) == (2, [second], f"quorumquake send {lost.scenario}")
     assert Path(lost.scenario).read_text() == "prewrite"
-    assert (failed.rounds, failed.repeat) == ([10], "")
+    assert (failed.rounds, failed.repeat) == ([third], "")
     assert "the sender has died" in failed.summary
 
 
-@pytest.mark.parametrize(("given", "inserted"), [({}, 4), ({"kv": 5}, 0)])
+@pytest.mark.parametrize(("given", "inserted"), [({}, 3), ({"kv": 5}, 0)])
 def test_a_new_sort_leaves_the_other_sorts_their_rounds_also_across_a_resume(tmp_path, monkeypatch, given, inserted):
     def drawn(rounds):
         write_tally(tmp_path, RoundsTally(1, "bank", given, nemeses=usual_nemeses(), outages=("a store is dead",)))

@@ -8,7 +8,6 @@ from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.sorts.storms import Storms
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.finding import Finding
 
 pytestmark = pytest.mark.usefixtures("assumed_engine")
 
@@ -20,27 +19,17 @@ def surveyed(workload, given, version="8.5.4"):
     return tally, offer.notes
 
 
-def recipes(rounds, workload=None, anomalies=(), **given):
-    """The first storms find these anomalies."""
+def recipes(rounds, workload=None, **given):
     tally, _ = surveyed(workload, given)
-    anomalies = list(anomalies)
     for number in range(rounds):
-        ended = Round(number + 1, draw_next(tally), ExitCode.VALID, testing_s=90)
-        if ended.recipe.sort == "storm" and anomalies:
-            ended.code, ended.findings = ExitCode.ANOMALY, [Finding(anomalies.pop(0), "", "")]
-        tally.rounds.append(ended)
+        tally.rounds.append(Round(number + 1, draw_next(tally), ExitCode.VALID, testing_s=90))
     return [each.recipe for each in tally.rounds]
 
 
 def test_the_third_round_is_a_storm_and_a_later_one_has_five_replicas():
-    drawn = recipes(10)
+    drawn = recipes(14)
     assert drawn[2].workload == "storm"
     assert [each.options["replicas"] for each in drawn if each.workload == "storm"] == [3, 5]
-
-
-def test_only_a_new_anomaly_earns_another_storm():
-    drawn = recipes(8, anomalies=["stale-read", "stalled-region", "stale-read"])
-    assert [each.sort for each in drawn[2:] if each.sort != "bank"][:4] == ["storm", "storm", "storm", "focused"]
 
 
 @pytest.mark.parametrize("given", [{"workload": "bank"}, {"nemesis": ("kill",)}, {"commit": "async"}, {"kv": 3}])

@@ -29,7 +29,7 @@ from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 from quorumquake.harness.run.stored import features_of
-from tests.support.rounds import draw_in_turn
+from tests.support.rounds import draw_of
 
 PD = "pd://127.0.0.1:1"  # the tests only plan
 PLAIN = ("optimistic", "two-phase")
@@ -125,7 +125,7 @@ def test_no_garbage_is_collected_if_the_tap_cannot_recognise_transactions():
 def test_a_search_draws_only_rounds_that_the_driver_can_run():
     tally = RoundsTally(1, None, {"driver": "mine"})
     for number in range(10):
-        plan_run(round_spec(RoundOrder(number, draw_in_turn(tally, number, ()), 90, tally.given)))
+        plan_run(round_spec(RoundOrder(number, draw_of("guided", tally, number), 90, tally.given)))
 
 
 def test_a_stored_run_has_the_facts_of_its_library_and_compare_names_them(tmp_path):

@@ -13,6 +13,7 @@ import sys
 import docker.errors
 import pytest
 
+from quorumquake.cluster.found_docker import is_orphaned
 from quorumquake.cluster.hosts import tunnels
 from quorumquake.cluster.hosts.docker import images, locality, remote
 from quorumquake.cluster.hosts.docker.engine import Engine
@@ -21,7 +22,7 @@ from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER
 from quorumquake.cluster.hosts.docker.remote import Tunnel
 from quorumquake.cluster.hosts.exits import ServerEvent
 from quorumquake.cluster.proxy import Proxy
-from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned
+from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from tests.support.docker.local_image import IMAGE, ensure_local_image
 from tests.support.docker.remote_engine import remote_engine

@@ -18,8 +18,11 @@ class AddedBank(DeepRun):
     """A guided round whose workload is the bank."""
 
     name = "bank"
+    title = "the bank"
+    is_urgent = True
+    shortest_s = 60
 
-    def is_due(self, turn: Turn) -> bool:
+    def can_draw(self, turn: Turn) -> bool:
         """Take the round if the bank needs the time."""
         return needs_bank(turn)
 

@@ -25,8 +25,6 @@ from quorumquake.harness.run.plan import Plan
 from quorumquake.nemesis.registry import FAULTS, NEMESES, RAFT
 from quorumquake.nemesis.schedule import Schedule
 
-_EVERY: Final = 3  # turns
-
 # An operation on a register needs only one region, and the spare clients go on while others wait for that region.
 _WORKLOAD: Final = "register"
 _WORKLOAD_OPTIONS: Final = {"keys": 12, "read_share": 50}
@@ -91,18 +89,18 @@ class Focused(DeepRun):
     """A round that repeats one kind of Raft fault. The kinds take turns."""
 
     name = "focused"
+    title = "repeated Raft faults"
     ruled_out_by = (*WITH_SETTINGS, "pd", "kv", "replicas", "tick-ms")  # the faults need their own tick and replicas
     theme_phrase = "(only {})"
-    shares_turns = True
 
-    def is_due(self, turn: Turn) -> bool:
-        """Take every third turn, from the first one."""
-        return turn.may_choose_load and turn.number % _EVERY == 1 and bool(_possible_kinds(turn))
+    def can_draw(self, turn: Turn) -> bool:
+        """Offer a round unless the user has chosen the load."""
+        return turn.may_choose_load and bool(_possible_kinds(turn))
 
     def draw(self, turn: Turn) -> Recipe:
         """Draw a round for the next kind of fault."""
         kinds = _possible_kinds(turn)
-        kind = kinds[(turn.tally.seed + turn.number // _EVERY) % len(kinds)]
+        kind = kinds[(turn.tally.seed + turn.drawn) % len(kinds)]
         focus = FOCUSES[kind]
         choices = {**open_options(_WORKLOAD, turn.given, ()), **_LOAD, **focus.options}
         del choices["staleness"]

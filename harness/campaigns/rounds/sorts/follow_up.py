@@ -53,8 +53,10 @@ class FollowUp(DeepRun):
     """A variant of the first round that broke a new rule. The recipe keeps its sort, which then runs the variant."""
 
     name = "follow-up"
+    title = "variants of a broken rule"
+    is_urgent = True
 
-    def is_due(self, turn: Turn) -> bool:
+    def can_draw(self, turn: Turn) -> bool:
         """Take the round if a broken rule has shown no harm yet."""
         # One bug can break many rules, and must not take more than half of the search.
         has_room = turn.drawn < _ATTEMPTS or 2 * turn.drawn < turn.tally.drawn

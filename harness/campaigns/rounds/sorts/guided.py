@@ -37,10 +37,12 @@ class Guided(DeepRun):
     """A new recipe, or a variant of a round that reached rare states."""
 
     name = "guided"
-    shares_turns = True
+    title = "other workloads"
+    weight = 2  # it has most workloads and nemeses to itself
+    shortest_s = 60
 
-    def is_due(self, turn: Turn) -> bool:
-        """Take every round that no other sort has taken."""
+    def can_draw(self, turn: Turn) -> bool:
+        """Offer a round to every search."""
         del turn
         return True
 

@@ -31,7 +31,6 @@ from quorumquake.nemesis.outage_faults import Outage
 from quorumquake.nemesis.registry import FAULTS, select, why_unavailable
 from quorumquake.nemesis.situation import PD, TIKV
 
-_EVERY: Final = 3  # turns
 _EARLIER_NEMESES: Final = (0, 1, 1, 2, 2)  # how many act before the outage
 _CLUSTER: Final = {"tick-ms": 200, "replicas": 3}  # the shortest bound; PD has three members by default
 _HIBERNATES: Final = {"raftstore.hibernate-regions": True}
@@ -93,7 +92,9 @@ class WithOutage(DeepRun):
     """A round in which one server fails for a long time, after up to two other nemeses."""
 
     name = "outage"
+    title = "outages"
     own_nemeses = (OUTAGE,)
+    shortest_s = 130  # ``length_s`` cannot be shortened
 
     def offer(self, sample: RoundOrder, plan: Plan, nemeses: Sequence[str]) -> Offer:
         """Return the outages that work here. Raise a UsageError if none works although the user has asked for them."""
@@ -112,9 +113,9 @@ class WithOutage(DeepRun):
         """Take every round if all other nemeses of the search can act before an outage."""
         return bool(turn.themes) and all(nemesis_row(name).precedes_outage for name in turn.nemeses)
 
-    def is_due(self, turn: Turn) -> bool:
-        """Take every third turn, from the second one."""
-        return bool(turn.themes) and turn.number % _EVERY == 2
+    def can_draw(self, turn: Turn) -> bool:
+        """Offer a round if any outage works here."""
+        return bool(turn.themes)
 
     def draw(self, turn: Turn) -> Recipe:
         """Draw a round for the next outage."""

@@ -18,7 +18,6 @@ from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.nemesis.registry import names_of
 
 FUZZ: Final = "fuzz"  # stands for the workload in tallies and reports
-_EVERY: Final = 6  # turns; about that share of TiKV's past bugs needed only the transactional API
 # The search judges a release of TiKV. Each round would meet the same mistakes of client-go (docs/findings.md), and
 # they cannot hide anything in another program.
 _OPTIONS: Final = {"client-anomalies": "ignore", "extremes": True}
@@ -29,12 +28,13 @@ class Programs(Sort):
     """A search for failing programs. Half of these rounds have the change feed, and half have faults."""
 
     name = "programs"
+    title = "programs of fuzz"
     trials = "programs"
-    shares_turns = True
+    overhead_s = 25
 
-    def is_due(self, turn: Turn) -> bool:
-        """Take every sixth turn, from the third one."""
-        return turn.may_choose_load and turn.number % _EVERY == _EVERY // 2
+    def can_draw(self, turn: Turn) -> bool:
+        """Offer a round unless the user has chosen the load."""
+        return turn.may_choose_load
 
     def draw(self, turn: Turn) -> Recipe:
         """Draw the options of ``fuzz``. With faults, the stores elect their leaders quickly."""
@@ -78,4 +78,5 @@ def options_of_round(order: RoundOrder) -> dict[str, Any]:
     options["broken-rules"] = order.given.get("broken-rules", "report")
     options.pop("known", None)  # the order has its entries
     options.pop("no-keep-data", None)  # programs keep none
+    options.pop("leaks", None)  # nor do they settle the cluster
     return options | {"seed": recipe.seed, "time-limit": float(order.length_s), "without": recipe.without}

@@ -15,7 +15,6 @@ from quorumquake.harness.campaigns.rounds.sorts.programs import Programs, option
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE
 
-_EVERY: Final = 8  # turns
 _ONE_IN: Final = 3  # of these rounds has three stores, and one has API version 2
 
 
@@ -23,12 +22,13 @@ class SingleRequests(Programs):
     """A search for programs of single requests. These have their own events, so the round has no nemesis."""
 
     name = "single-requests"
+    title = SINGLE_REQUESTS
     ruled_out_by = (SMALL_LIMITS,)  # a store would refuse requests, drop locks or split regions by itself
-    shares_turns = False
+    shortest_s = 60  # most of the mutants that it finds take no longer
 
-    def is_due(self, turn: Turn) -> bool:
-        """Take every eighth turn, from the first one. The promises are those of the releases that we support."""
-        return turn.may_choose_load and turn.number % _EVERY == 1 and not is_older(version_in(turn.given), OLDEST)
+    def can_draw(self, turn: Turn) -> bool:
+        """Offer a round unless the user has chosen the load. The promises are those of the releases that we support."""
+        return turn.may_choose_load and not is_older(version_in(turn.given), OLDEST)
 
     def draw(self, turn: Turn) -> Recipe:
         """Draw the cluster. Only three stores have changes of leader, and only API version 2 has raw keys with TTL."""

@@ -8,20 +8,16 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.api.raft import QUICK_TICK_MS
-from quorumquake.cluster.tikv.releases import OLDEST, is_older
 from quorumquake.harness.campaigns.rounds.choices import SMALL_LIMITS, beyond_driver, draw_options
 from quorumquake.harness.campaigns.rounds.deep_run import DeepRun
-from quorumquake.harness.campaigns.rounds.groups import anomaly_groups
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.ruled_out import WITH_SETTINGS
 from quorumquake.harness.campaigns.rounds.sort import Offer, Turn, leaves_load_open
 from quorumquake.harness.campaigns.rounds.tally import Recipe
-from quorumquake.harness.core.errors import QuorumquakeError
 from quorumquake.harness.core.op import STORM
 from quorumquake.harness.run.plan import Plan, plan_run
 
 _THEME: Final = "drawn programs"
-_OTHERS_BETWEEN: Final = 3  # turns
 _REPLICAS: Final = (3, 5)  # in turn; three are faster, but only five commit while two of them lag
 _LIGHT: Final = {"tick-ms": QUICK_TICK_MS, "value-size": "none", "change-feed": False}  # the programs need the cores
 _DEADLY: Final = ("kill", "store-power-loss")  # a round has one of them
@@ -32,6 +28,9 @@ class Storms(DeepRun):
     """A storm with drawn settings of the stores, and drawn ways to lock, to commit and to read."""
 
     name = STORM
+    title = "storms"
+    shortest_s = 90  # its programs take long to reach their traps
+    overhead_s = 50  # its last programs and its probes follow the time limit
 
     def offer(self, sample: RoundOrder, plan: Plan, nemeses: Sequence[str]) -> Offer:
         """Offer storms if one can be planned here. If the user has asked for storms, raise the error instead."""
@@ -49,27 +48,15 @@ class Storms(DeepRun):
     def _why_not(self, order: RoundOrder) -> str:
         if own := [name for name in (*WITH_SETTINGS, SMALL_LIMITS) if name in order.given]:
             return f"its settings would replace those of --{own[0]}"
-        if is_older(order.version, OLDEST):
-            return f"TiKV {order.version} is too old"
-        try:
-            plan_run(self.spec(order))
-        except QuorumquakeError as error:
-            return str(error)
-        return ""
+        return self.why_not_planned(order)
 
     def is_only_sort(self, turn: Turn) -> bool:
         """Take every round of ``explore storm``."""
         return turn.tally.workload == STORM
 
-    def is_due(self, turn: Turn) -> bool:
-        """Take every fourth turn, from the first one, and one more for each storm with a new anomaly.
-
-        A stall ends a storm and a crash hinders it, so such a storm has left much untried.
-        """
-        storms = [each for each in turn.tally.rounds if each.recipe.sort == self.name]
-        fruitful = sum(not anomaly_groups([each]) <= anomaly_groups(storms[:at]) for at, each in enumerate(storms))
-        others = turn.number - 1 - turn.drawn
-        return bool(turn.themes) and turn.may_choose_load and others >= _OTHERS_BETWEEN * (turn.drawn - fruitful)
+    def can_draw(self, turn: Turn) -> bool:
+        """Offer a round unless the user has chosen the load."""
+        return bool(turn.themes) and turn.may_choose_load
 
     def draw(self, turn: Turn) -> Recipe:
         """Draw the clients' options and the faults of whole stores. The seed of the run decides its programs."""

@@ -1,0 +1,208 @@
+"""Reads what the stores of a cluster in Docker use, and what they hold once they are idle. It judges nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import ssl
+import time
+import zlib
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import httpx
+
+from quorumquake.cluster.api.probes import Answer
+from quorumquake.cluster.hosts.host import Host
+from quorumquake.cluster.linux.process_usage import seen_by, usage_of
+from quorumquake.cluster.tikv.layout import DATA
+from quorumquake.cluster.tikv.meter import reachable_status_address
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo
+from quorumquake.cluster.tikv.replica_state import read_replica_state
+from quorumquake.cluster.tikv.timers import LeakTimers
+from quorumquake.harness.core import leaks
+from quorumquake.harness.core.leaks import HOLDINGS, Reading, Usage
+
+_PAGE_S: Final = 10.0
+_SEARCH_S: Final = 20.0  # for the ids of removed replicas
+_NAMED: Final = 5  # files or replicas in a reading
+_BUSY_LEVEL_0: Final = 4  # files; with many, a store postpones the deletion of ranges
+_OLD_SNAPSHOT_S: Final = 20  # it also keeps the ranges that a snapshot can read
+
+_GAUGES: Final = {
+    leaks.SNAPSHOTS: 'tikv_engine_num_snapshots{db="kv"}',
+    leaks.WAITING_LOCKS: 'tikv_lock_wait_queue_entries_gauge_vec{type="waiters"}',
+    leaks.COMMANDS: "tikv_scheduler_contex_total",  # so spelled
+    leaks.FEED_CONNECTIONS: "tikv_cdc_grpc_connection_count",
+    leaks.FEED_REGIONS: "tikv_cdc_captured_region_total",
+    leaks.FEED_BYTES: "tikv_cdc_sink_memory_bytes",
+    leaks.REPLICAS: 'tikv_raftstore_region_count{type="region"}',  # less those that PD lists
+    leaks.RANGES: "tikv_pending_delete_ranges_of_stale_peer",
+}
+_OLDEST: Final = 'tikv_engine_oldest_snapshot_duration{db="kv"}'
+_STARTED: Final = "process_start_time_seconds"
+_AT_LEVEL: Final = "tikv_engine_num_files_at_level"
+_NAMES: Final = "|".join(each.partition("{")[0] for each in (*_GAUGES.values(), _OLDEST, _STARTED, _AT_LEVEL))
+_LINE: Final = re.compile(
+    rf"\n((?:{_NAMES})(?:\{{[^}}\n]{{0,200}}\}})?) (-?\d{{1,20}}(?:\.\d+)?(?:e\+?\d\d?)?)(?=\n|$)"
+)
+_SNAPSHOT_FILE: Final = re.compile(r"(gen|rev)_(\d+)_\d+_\d+\.meta")
+_IMPORT_FILE: Final = re.compile(r"[0-9a-f-]{36}_(\d+)_(\d+)_(\d+)_[a-z]+_2\.sst")  # older names may stay for a week
+
+
+class _Store(NamedTuple):
+    """A store with the epoch of each region of which PD lists a replica on it, as (version, conf_ver)."""
+
+    node: str
+    url: str
+    epochs: Mapping[int, tuple[int, int]]
+
+
+class StoreHoldings:
+    """Implements ``cluster.facilities.Holdings``.
+
+    Args:
+        api: a client of PD.
+        hosts: the nodes by name; stores may join.
+        name_at: returns the name of the store at ``HOST:PORT``.
+        timers: returns those of the stores.
+        shares_machine: whether the stores are processes of this machine.
+    """
+
+    def __init__(
+        self,
+        api: PdApi,
+        hosts: Mapping[str, Host],
+        name_at: Callable[[str], str],
+        timers: Callable[[], LeakTimers],
+        *,
+        shares_machine: bool,
+    ) -> None:
+        self._api = api
+        self._hosts = hosts
+        self._name_at = name_at
+        self._timers = timers
+        self._shares_machine = shares_machine
+
+    def bounds_ms(self) -> dict[str, int]:
+        """Return how long an idle store may keep each holding."""
+        return self._timers().bounds_ms
+
+    async def usage(self, time_ns: int, may_read_disks: Callable[[], bool]) -> list[Usage]:
+        """Measure each store that runs. No fault begins between a call of ``may_read_disks`` and the reading."""
+        stores = [name for name, host in self._hosts.items() if host.role == "tikv"]
+        return [
+            Usage(time_ns, node, **used)
+            for node in stores
+            if (pid := await self._pid_of(node)) and (used := usage_of(pid, DATA if may_read_disks() else ""))
+        ]
+
+    async def read(self, time_ns: int, nodes: Collection[str] | None, suspects: Collection[str]) -> list[Reading]:
+        """Read these stores, or all that are up. Return nothing if PD does not answer.
+
+        The readings of the ``suspects`` also name their removed replicas, which takes many requests.
+        """
+        try:
+            infos, regions = await self._api.stores(), await self._api.regions()
+        except PdError:
+            return []
+        digest = zlib.crc32(repr([(each.id, each.epoch) for each in regions]).encode())
+        stores = [self._store(each, regions) for each in infos if each.state == "Up" and each.status_address]
+        highest = max((each.id for each in regions), default=0)
+        async with self._api.access.http_client(_PAGE_S) as client:
+
+            async def read_one(store: _Store) -> Reading:
+                reading = await self._read(client, store, Reading(time_ns, store.node, regions=digest))
+                if store.node in suspects and (surplus := reading.held.get(leaks.REPLICAS, 0)) > 0:
+                    reading.named[leaks.REPLICAS] = await _removed_replicas(client, store, highest, surplus)
+                return reading
+
+            return await asyncio.gather(*(read_one(each) for each in stores if nodes is None or each.node in nodes))
+
+    def _store(self, info: StoreInfo, regions: Sequence[PdRegion]) -> _Store:
+        url = self._api.access.url(reachable_status_address(info.address, info.status_address), "")
+        return _Store(
+            self._name_at(info.address), url, {each.id: each.epoch for each in regions if info.id in each.stores}
+        )
+
+    async def _pid_of(self, node: str) -> int:
+        return (await self._hosts[node].state()).pid if self._shares_machine and node in self._hosts else 0
+
+    async def _read(self, client: httpx.AsyncClient, store: _Store, empty: Reading) -> Reading:
+        try:
+            answer = await client.get(f"{store.url}/metrics", headers={"Accept-Encoding": "identity"})
+            page = answer.raise_for_status().text
+        except (httpx.HTTPError, httpx.InvalidURL, ssl.SSLError):
+            empty.unseen.update(dict.fromkeys(HOLDINGS, "the store did not answer"))
+            return empty
+        reading = gauges_in(page, empty, len(store.epochs))
+        pid = await self._pid_of(store.node)
+        for holding, folder in ((leaks.SNAPSHOT_FILES, "snap"), (leaks.IMPORT_FILES, "import")):
+            try:
+                files = list(seen_by(pid, f"{DATA}/{folder}").iterdir())
+            except OSError:
+                reading.unseen[holding] = "its files need root, and a Docker engine on this machine"
+                continue
+            names = sorted([each async for each in self._obsolete(client, store, files)])
+            reading.held[holding] = len(names)
+            reading.named.update({holding: names[:_NAMED]} if names else {})
+        return reading
+
+    async def _obsolete(self, client: httpx.AsyncClient, store: _Store, files: Sequence[Path]) -> AsyncIterator[str]:
+        """Yield the files that TiKV's next collection must remove. It may keep any other one for good."""
+        for file in files:
+            if found := _SNAPSHOT_FILE.fullmatch(file.name):
+                has_expired = found[1] == "gen" and 1000 * _age_s(file) > self._timers().unsent_snapshot_ms
+                if has_expired or await _has_no_replica(client, store, int(found[2])):
+                    yield file.name
+            elif found := _IMPORT_FILE.fullmatch(file.name):
+                region, conf_ver, version = map(int, found.groups())
+                now = store.epochs.get(region, (0, 0))
+                if version < now[0] or conf_ver < now[1] or await _has_no_replica(client, store, region):
+                    yield file.name
+
+
+def gauges_in(page: str, empty: Reading, listed_replicas: int) -> Reading:
+    """Return a reading with the gauges of a page of metrics. PD lists ``listed_replicas`` on its store."""
+    values = {series: round(float(value)) for series, value in _LINE.findall("\n" + page)}
+    held = {holding: values[series] for holding, series in _GAUGES.items() if series in values}
+    unseen = {holding: "the store lacks the gauge" for holding in _GAUGES if holding not in held}
+    if leaks.REPLICAS in held:
+        held[leaks.REPLICAS] = max(held[leaks.REPLICAS] - listed_replicas, 0)
+    level_0 = [files for series, files in values.items() if 'db="kv"' in series and 'level="0"' in series]
+    process, oldest_s = values.get(_STARTED, 0), values.get(_OLDEST, 0)
+    if held.get(leaks.RANGES) and (max(level_0, default=0) >= _BUSY_LEVEL_0 or oldest_s >= _OLD_SNAPSHOT_S):
+        del held[leaks.RANGES]
+        unseen[leaks.RANGES] = "the store waits for a compaction, or for an old snapshot"
+    return Reading(empty.time, empty.node, process, empty.regions, held, unseen, oldest_s=oldest_s)
+
+
+def _age_s(file: Path) -> float:
+    try:
+        return time.time() - file.stat().st_mtime
+    except OSError:
+        return 0
+
+
+async def _has_no_replica(client: httpx.AsyncClient, store: _Store, region: int) -> bool:
+    if region in store.epochs:
+        return False
+    state = await read_replica_state(client, store.url, region, str)
+    return isinstance(state, Answer) and state.outcome == "not-leader"
+
+
+async def _removed_replicas(client: httpx.AsyncClient, store: _Store, highest: int, surplus: int) -> list[str]:
+    """Ask a store for each region id that PD does not list on it, the newest first. No call lists its replicas."""
+    found: list[str] = []
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(_SEARCH_S):
+            # A region that has merged away may have had a higher id than all that are left.
+            for region in (*range(highest, 0, -1), *range(highest + 1, 2 * highest)):
+                if len(found) >= min(surplus, _NAMED):
+                    break
+                state = None if region in store.epochs else await read_replica_state(client, store.url, region, str)
+                if state is not None and not isinstance(state, Answer):
+                    found.append(f"replica {state.peer} of region {region}")
+    return found

@@ -1,0 +1,163 @@
+"""Records in ``usage.jsonl`` what the stores use during a run, and what they still hold at its end."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterable
+from typing import Final
+
+import msgspec
+
+from quorumquake.checkers.leaks import judge_leaks, standing_of
+from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
+from quorumquake.harness.core.interfaces import Section, Workload
+from quorumquake.harness.core.leaks import LEAK_CHECKER, REPLICAS, Entry, Idle, Reading
+from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
+from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
+from quorumquake.harness.core.verdict import Leaks, Results, Verdict
+from quorumquake.harness.feature import CheckCase, Feature, Settings
+from quorumquake.harness.history.fault_table import kind_row
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.usage import read_usage
+
+_SAMPLE_S: Final = 5.0
+_SAMPLES: Final = 1000  # a long run measures less often, and adds about this many samples whenever its length triples
+_READ_S: Final = 2.0  # between two readings of a store that still holds something
+_LONGEST_BOUND_MS: Final = 120_000  # a run does not wait for a longer one
+_PATIENCE: Final = 1.5  # times a bound, which begins again when a store gives a part back, or regions change
+
+
+class LeakWatch(Feature):
+    """Sets ``Results.leaks``. Only with ``--leaks fail`` does it add a verdict."""
+
+    def __init__(self, spec: RunSpec, settings: Settings) -> None:
+        super().__init__(spec, settings)
+        settings.settles |= spec.leaks == "fail"
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return not spec.simulated or spec.leaks == "fail"
+
+    def refuse(self, workload: Workload) -> None:
+        if self.spec.leaks == "fail" and self.spec.docker is None:
+            raise UsageError("--leaks fail needs --cluster docker, which creates the stores for this run")
+
+    # The run.
+
+    def join(self) -> bool:
+        holdings = facilities_of(self.run.cluster).holdings
+        if holdings is None or self.run.folder is None:
+            return False
+        self._holdings = holdings
+        self._path = self.run.folder.usage
+        self._has_settled = False
+        self._has_failed = False
+        return True
+
+    def observe(self, op: Op) -> None:
+        if op.f == SETTLE and op.process == NEMESIS:
+            self._has_settled = op.value.get("unsettled") == []
+
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        yield
+        if self._has_settled and not self._has_faults():
+            await self._record_safely(self._watch_idle_stores())
+
+    async def background_task(self, clock: Clock, origin_ns: int) -> None:
+        self._now = clock.now
+        while True:
+            await self._record_safely(self._sample())
+            await asyncio.sleep(max(_SAMPLE_S, clock.now() / SECOND / _SAMPLES))
+
+    def _has_faults(self, *, of_disks: bool = False) -> bool:
+        nemesis = self.run.nemesis
+        faults = [*nemesis.in_force(), *nemesis.maybe_in_force()] if nemesis else []
+        return any(kind_row(each.kind).disk or not of_disks for each in faults)
+
+    async def _record_safely(self, work: AsyncIterator[Iterable[Entry]]) -> None:
+        """Append the entries of this work. An error only leaves a gap in the record, and so a holding unjudged."""
+        try:
+            async for entries in work:
+                with self._path.open("ab") as file:
+                    file.write(msgspec.json.Encoder().encode_lines(entries))
+        except (QuorumquakeError, OSError) as error:
+            if not self._has_failed:
+                self.run.warn(f"{self._path.name} is incomplete: {describe(error)[0]}")
+            self._has_failed = True
+
+    async def _sample(self) -> AsyncIterator[Iterable[Entry]]:
+        # A disk that hangs would block the harness, and an open folder would keep one from losing its power.
+        yield await self._holdings.usage(self._now(), lambda: not self._has_faults(of_disks=True))
+
+    async def _watch_idle_stores(self) -> AsyncIterator[Iterable[Entry]]:
+        """Read the stores until each holding is decided. For a sound store, the first reading mostly does."""
+        idle = Idle(self._now(), self._holdings.bounds_ms())
+        yield [idle]
+        readings: defaultdict[str, list[Reading]] = defaultdict(list)
+        awaited = None
+        suspects: list[str] = []
+        while not self.run.is_asked_to_stop():
+            new = await self._holdings.read(self._now(), awaited, suspects)
+            yield new
+            for each in new:
+                readings[each.node].append(each)
+            waited_ms = (self._now() - idle.time) / MILLISECOND
+            bounds = {
+                name: ms for name, ms in idle.bounds_ms.items() if waited_ms / _PATIENCE < ms <= _LONGEST_BOUND_MS
+            }
+            undecided = [
+                (node, name)
+                for node, own in readings.items()
+                for name, bound_ms in bounds.items()
+                if standing_of(name, own, bound_ms).state == "open"
+            ]
+            if not undecided:
+                break
+            if awaited is None:
+                self.run.watcher.step("waiting until the stores have given back what they hold")
+            awaited = {node for node, _ in undecided}
+            suspects = [node for node, name in undecided if name == REPLICAS and waited_ms >= bounds[name]]
+            await asyncio.sleep(_READ_S)
+        yield await self._holdings.usage(self._now(), lambda: True)
+
+    # The check and the report.
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        if not case.is_whole or case.in_progress:
+            return results
+        try:
+            if case.folder and (entries := read_usage(case.folder)):
+                results.leaks = judge_leaks(entries)
+        except UsageError as error:  # the verdict on the history stands without this record
+            results.warnings.append(f"No leak was judged: {error}.")
+        if self.spec.leaks == "fail":
+            results.verdicts.append(_verdict_on(results.leaks or Leaks()))
+        return results
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        from quorumquake.reports.usage import usage_sections  # noqa: PLC0415 (slow, and a check does not need it)
+
+        return usage_sections(results, folder)
+
+
+def _verdict_on(leaks: Leaks) -> Verdict:
+    """Return the verdict for ``--leaks fail``. It is unknown if nothing was judged."""
+    if not leaks.released and not leaks.found:
+        why = next(iter(leaks.not_judged.values()), "the run has no record of its stores")
+        return Verdict(LEAK_CHECKER, "unknown", note=f"--leaks fail could judge nothing: {why}")
+    names = [each.name for each in leaks.found]
+    unjudged = leaks.not_judged.keys() - leaks.released.keys()
+    return Verdict(
+        LEAK_CHECKER,
+        valid=not names,
+        anomalies=leaks.found,
+        counts={name: names.count(name) for name in names},
+        rest=True,
+        assumed=["some leaks not judged"] if unjudged else [],
+    )

@@ -1,0 +1,121 @@
+"""The order of the sorts in a search, their shares of its time, and its end. The rounds only pass a made-up clock."""
+
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+
+from quorumquake.harness.campaigns.rounds import source
+from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
+from quorumquake.harness.campaigns.rounds.draw import draw_sample
+from quorumquake.harness.campaigns.rounds.one_round import RoundResult
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.sorts.backups import WithBackups
+from quorumquake.harness.campaigns.rounds.sorts.outage import OUTAGES
+from quorumquake.harness.campaigns.rounds.summary import summarise_search
+from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.finding import Finding
+from quorumquake.reports.rounds import rounds_text
+from tests.support.scripted_worker import Scripted
+
+pytestmark = pytest.mark.usefixtures("assumed_engine")
+
+OPENING = ["bank", "single-requests", "storm", "focused", "programs", "backups", "outage", "guided"]
+THEMES = {"storm": ("drawn programs",), "backups": ("backups",), "outage": tuple(OUTAGES)}
+
+
+@pytest.fixture
+def search(tmp_path, monkeypatch):
+    def search(limit_s, change=lambda _: None, *, overhead_s=30, length_s=None, workload=None):
+        """Return the tally and the seconds that the search took. ``change`` may change each valid round."""
+        clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
+        monkeypatch.setattr(source, "time", clock)
+        tally = RoundsTally(1, workload, {"client": "client-go"} if workload else {}, nemeses=usual_nemeses())
+        tally.set_themes(THEMES)
+        rounds = source.Rounds(tmp_path, tally, length_s, (), deadline=limit_s)
+        while task := rounds.draw(Scripted(None)):
+            order = task.args[0]
+            ended = Round(order.number, order.recipe, ExitCode.VALID, [], order.length_s, overhead_s)
+            change(ended)
+            clock.now += ended.testing_s + ended.overhead_s
+            rounds.record(order.number - 1, RoundResult(ended), Scripted(None))
+        return tally, clock.now
+
+    return search
+
+
+def sorts_in(tally):
+    return [each.recipe.sort for each in tally.rounds]
+
+
+def test_a_search_tries_each_sort_once_before_any_repeats(search):
+    assert sorts_in(search(1800)[0])[: len(OPENING)] == OPENING
+
+
+def test_a_named_workload_begins_with_a_usual_round(search):
+    assert sorts_in(search(600, workload="register")[0])[:2] == ["guided", "outage"]
+
+
+@pytest.mark.parametrize(("limit_s", "overhead_s"), [(300, 20), (600, 20), (600, 40), (1200, 30)])
+def test_a_search_uses_its_time_and_ends_within_it(search, limit_s, overhead_s):
+    assert limit_s - 100 < search(limit_s, overhead_s=overhead_s)[1] <= limit_s
+
+
+def test_ten_minutes_have_the_best_sorts_and_name_the_others(search, tmp_path):
+    tally, _ = search(600)
+    assert sorts_in(tally) == OPENING[:6]
+    summary = summarise_search(tmp_path, tally, ExitCode.VALID)
+    assert summary.untried == ["outages", "other workloads"]
+    assert "no round had outages or other workloads" in rounds_text(summary)
+
+
+@pytest.mark.parametrize(("limit_s", "lengths"), [(1, [200]), (500, [200, 200])])
+def test_a_fixed_length_stays_and_the_first_round_always_begins(search, limit_s, lengths):
+    assert [each.testing_s for each in search(limit_s, length_s=200)[0].rounds] == lengths
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fertile", ["storm", "backups"])
+def test_an_hour_prefers_the_sort_that_reaches_most_and_starves_none(search, fertile):
+    def reach(ended):
+        ended.states = [f"{ended.number} {each}" for each in range(20 if ended.recipe.sort == fertile else 1)]
+
+    tally, _ = search(3600, reach)
+    seconds = Counter()
+    for each in tally.rounds:
+        seconds["bank" if each.recipe.workload == "bank" else ""] += each.testing_s
+    assert 0.24 <= seconds["bank"] / seconds.total() < 0.45
+    counts = Counter(sorts_in(tally))
+    assert counts[fertile] > 1.5 * counts["focused"]
+    assert min(Counter(sorts_in(search(7200, reach)[0])).values()) >= 2
+
+
+def test_only_a_new_anomaly_earns_a_sort_another_round(search):
+    def storms_after_the_opening(anomaly_of):
+        def find(ended):
+            if ended.recipe.sort == "storm":
+                ended.code, ended.findings = ExitCode.ANOMALY, [Finding(anomaly_of(ended.number), "", "")]
+
+        return sorts_in(search(2400, find)[0]).count("storm")
+
+    assert storms_after_the_opening(lambda number: f"anomaly {number}") > storms_after_the_opening(lambda _: "same") + 1
+
+
+def test_a_sort_that_fails_at_once_does_not_take_the_search(search):
+    def fail(ended):
+        if ended.recipe.sort == "programs":
+            ended.code, ended.testing_s, ended.overhead_s = ExitCode.INTERNAL, 0, 30
+
+    assert sorts_in(search(2400, fail)[0]).count("programs") <= 5
+
+
+def test_some_rounds_have_backups_and_faults_of_their_storage(search):
+    recipes = [each.recipe for each in search(3600, length_s=60)[0].rounds]
+    assert {each.sort for each in recipes if each.options.get("backups")} == {"backups"}
+    assert {each.sort for each in recipes if "backup-storage" in each.nemeses} == {"backups"}
+
+
+def test_a_search_says_why_it_has_no_backups():
+    offer = WithBackups().offer(RoundOrder(0, draw_sample(RoundsTally(1, None, {})), 90, {}, version="6.5.0"), None, ())
+    assert offer == ((), ("no round has backups: TiKV 6.5.0 is too old",))
