@@ -1,10 +1,10 @@
-"""Proves from a store's log that it announced a wrong checkpoint after it had retried a flush: tikv#19897."""
+"""Proves from a store's log why it has announced a checkpoint of the log backup too early."""
 
 from __future__ import annotations
 
 import datetime as dt
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from quorumquake.checkers.shipped.record import RunRecord
@@ -16,26 +16,62 @@ _STORE: Final = re.compile(r"the store ([\w-]+) announced")
 _FAILED: Final = b"backup steam do flush fail"  # spelled as in TiKV
 _DONE: Final = b"log backup flush done"
 _STARTED: Final = b"Welcome to TiKV"
+_QUEUED: Final = b"backup stream trigger flush task"
+_TAKEN: Final = b"min_ts prepared for flushing"
+_LOGICAL_BITS: Final = 18  # of a timestamp; the others are milliseconds
+_TIMESTAMPS: Final = re.compile(r"It announced (\d{1,20}) .*?, commit_ts (\d{1,20})\)")
 
 
 def announced_retried_flush(anomaly: Anomaly, record: RunRecord) -> bool:
-    """Return whether the store's last successful flush before the announcement was the retry of a failed one."""
+    """Return whether the store's last successful flush before the announcement was a retry: tikv#19897."""
+    origin = read_if_sound(record.folder.origin, dict[str, int]) if record.folder else None
+    if not origin or "epoch_ns" not in origin or anomaly.end_ns is None:
+        return False
+    until_s = (origin["epoch_ns"] + anomaly.end_ns) / SECOND
+    return _log_shows(anomaly, record, lambda log: _last_flush_was_retry(log, until_s))
+
+
+def committed_behind_queued_flush(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether all missing writes committed while the flush that announced them waited in the store's queue."""
+    if (found := _TIMESTAMPS.search(anomaly.explanation)) is None:
+        return False
+    announced, first_commit = map(int, found.groups())
+    before_s = ((announced - first_commit) >> _LOGICAL_BITS) / 1000
+    return _log_shows(anomaly, record, lambda log: before_s < _waited_s(log, announced))
+
+
+def _log_shows(anomaly: Anomaly, record: RunRecord, is_shown: Callable[[Iterable[bytes]], bool]) -> bool:
+    """Ask a question of the log of the store that an anomaly names. Without a readable log, the answer is no."""
     store = _STORE.search(anomaly.explanation)
-    if store is None or record.folder is None or anomaly.end_ns is None:
+    if store is None or record.folder is None:
         return False
     try:
-        origin = read_if_sound(record.folder.origin, dict[str, int]) or {}
         with open_regular(record.folder.logs / f"{store[1]}.log") as log:
-            return _last_flush_was_retry(log, (origin["epoch_ns"] + anomaly.end_ns) / SECOND)
-    except (OSError, KeyError, ValueError):
+            return is_shown(log)
+    except (OSError, ValueError):
         return False
+
+
+def _time_s(line: bytes) -> float:
+    return dt.datetime.fromisoformat(line.partition(b" ")[0].decode()).timestamp()
+
+
+def _waited_s(log: Iterable[bytes], min_ts: int) -> float:
+    """Return how long the flush with this timestamp waited before it took it; 0 if the log does not say."""
+    queued = None
+    for line in log:
+        if queued and _TAKEN in line and b"[min_ts=%d]" % min_ts in line:
+            return _time_s(line) - _time_s(queued)
+        if _QUEUED in line or _TAKEN in line or _STARTED in line:
+            queued = line if _QUEUED in line else None
+    return 0
 
 
 def _last_flush_was_retry(log: Iterable[bytes], until_s: float) -> bool:
     has_failed = was_retry = False
     for line in log:
         if _FAILED in line or _DONE in line or _STARTED in line:
-            if dt.datetime.fromisoformat(line.partition(b" ")[0].decode()).timestamp() > until_s:
+            if _time_s(line) > until_s:
                 break
             was_retry = has_failed if _DONE in line else was_retry
             has_failed = _FAILED in line

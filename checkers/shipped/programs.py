@@ -238,6 +238,17 @@ def _asked_no_region(case: _Case) -> bool:
     return case.violation.by_library and case.outcome in empty and judge(Trace(case.trace.program, others)) is None
 
 
+def _is_lifetime_of_absent_key(case: _Case) -> bool:
+    return case.violation.explanation == "RawGetKeyTTL answered {}, and not {'not_found': True}."
+
+
+def _has_delete_mark(case: _Case) -> bool:
+    """Return whether the key was last written by a delete of single keys. A range is deleted without marks."""
+    before = case.trace.program.steps[: case.violation.steps[0] - 1]
+    writes = [step for step in before if step.call in ("raw-put", "raw-delete") and case.step.keys in step.keys]
+    return bool(writes) and writes[-1].call == "raw-delete" and "range" not in writes[-1].mode.split()
+
+
 # By the id of a finding: whether a case has its symptom, and whether the record proves its cause.
 _MATCHERS: Final[dict[str, tuple[Callable[[_Case], bool], Callable[[_Case], bool]]]] = {
     "lock-beside-async-commit": (
@@ -248,5 +259,6 @@ _MATCHERS: Final[dict[str, tuple[Callable[[_Case], bool], Callable[[_Case], bool
     "unlisted-check": (_is_false_failure_with_check, _failed_at_unlisted_check),
     "repeated-shared-lock": (_is_repeated_shared_lock, _lost_values_in_retry),
     "open-reverse-scan": (_is_open_reverse_scan, _asked_no_region),
+    "deleted-key-ttl": (_is_lifetime_of_absent_key, _has_delete_mark),
 }
 PROVABLE: Final = frozenset(("late-lock-panic", *_MATCHERS))  # the findings that a program can match

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.register.raw import DENIED_SWAP
-from quorumquake.checkers.shipped.log_backup import announced_retried_flush
+from quorumquake.checkers.shipped.log_backup import announced_retried_flush, committed_behind_queued_flush
 from quorumquake.checkers.shipped.panics import lost_read_index, wrote_snapshot_to_full_disk
 from quorumquake.checkers.shipped.record import RunRecord, was_refused_in_retry
 from quorumquake.harness.core.known import Recognition, contains
@@ -141,5 +141,6 @@ _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
     "read-index-panic": lost_read_index,
     "full-disk-snapshot-panic": wrote_snapshot_to_full_disk,
     "early-log-checkpoint": announced_retried_flush,
+    "queued-flush": committed_behind_queued_flush,
     "unprotected-rollback": _rolled_back_optimistic_primary,
 }

@@ -18,7 +18,7 @@ from quorumquake.harness.core import backups
 from quorumquake.harness.core.backups import Announced, Flushed, Found, Ingested, Restored, Settled, Summed, crc64
 from quorumquake.harness.core.feed import ABSENT, Attempt, Complete, Outcome
 from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.story.build import build_story
@@ -241,3 +241,31 @@ def test_the_same_gap_without_a_failed_flush_only_resembles_that_bug(tmp_path, i
     for log in tmp_path.glob("logs/*.log"):
         log.write_text(log.read_text().replace("backup steam do flush fail", instead))
     assert relations(tmp_path) == {("early-log-checkpoint", "resembles")}
+
+
+QUEUED = """\
+2027-01-03T13:27:45.039130579Z [INFO] [router.rs:809] ["backup stream trigger flush task by tick"]
+2027-01-03T13:27:46.062224696Z [INFO] [endpoint.rs:1054] ["min_ts prepared for flushing"] [min_ts=471592564425228289]
+"""
+
+
+@pytest.mark.parametrize(
+    ("log", "expected"),
+    [
+        (QUEUED, ("queued-flush", "matches")),
+        (QUEUED.replace("45.039", "46.039"), ("early-log-checkpoint", "resembles")),  # the commit came first
+        (QUEUED.replace("228289", "228290"), ("early-log-checkpoint", "resembles")),
+        (QUEUED.replace("trigger", "other"), ("early-log-checkpoint", "resembles")),
+    ],
+)
+def test_a_commit_behind_a_queued_flush_is_another_bug(tmp_path, log, expected):
+    (tmp_path / "logs").mkdir()
+    (tmp_path / "logs/kv4.log").write_text(log)
+    text = (
+        "the store kv4 announced a checkpoint. It announced 471592564425228289 for all keys. The first, the write of "
+        "key 1/1 (start_ts 471592563703545859, commit_ts 471592564399013889), is in no file."
+    )
+    history = History.from_ops([Op(0, 0, 0, INVOKE, "read"), Op(0, 1, 0, OK, "read")])
+    record = RunRecord(history, {"TiKV": ["9.0.0-beta.2"]}, folder=RunFolder(tmp_path))
+    label = recognise_anomaly(Anomaly(MISSING, [], text), record, {})
+    assert (label.id, label.relation) == expected

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.checkers.requests.judge import broken_promise
+from quorumquake.checkers.shipped.programs import recognise_program
 from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.harness.campaigns.fuzz.program_file import read_program
 from quorumquake.harness.campaigns.fuzz.requests.calls import lacking_fields, left_out
@@ -27,6 +28,24 @@ def outcomes_of(name, tmp_path=None, without=""):
 )
 def test_the_clients_take_each_step_of_a_finding(name):
     assert {each.status for each in outcomes_of(name)} == {"ok"}
+
+
+@pytest.mark.parametrize(
+    ("first", "relation"),
+    [('"raw-delete", "keys": "a"', "matches"), ('"raw-delete", "keys": "a", "how": "range"', "resembles"),
+     ('"raw-delete", "keys": "b"', "resembles")],
+)  # fmt: skip
+def test_the_lifetime_of_a_deleted_key_is_known_only_after_a_delete_mark(tmp_path, first, relation):
+    file = tmp_path / "program.json"
+    file.write_text((EXAMPLES / "deleted-key-ttl.json").read_text().replace('"raw-delete", "keys": "a"', first))
+    program, store = read_program(file), ModelStore()
+
+    def answer(ask):
+        return {} if ask.call == "RawGetKeyTTL" else store.answer(ask)
+
+    outcomes = answered_by(answer, play(program))
+    label = recognise_program(program, outcomes, broken_promise(outcomes), ["8.5.4"])
+    assert (label.id, label.relation) == ("deleted-key-ttl", relation)
 
 
 def test_an_index_is_prewritten_after_its_rollback_only_on_request(tmp_path):
