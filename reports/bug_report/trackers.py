@@ -10,6 +10,7 @@ from quorumquake.checkers.client_library import CLIENT_ANOMALY, CLIENT_CHECKERS
 from quorumquake.checkers.library.mistakes import TAP
 from quorumquake.checkers.progress.checker import NAME as PROGRESS
 from quorumquake.checkers.run.server_exits import SERVERS
+from quorumquake.harness.core.leaks import LEAKED
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 
@@ -73,8 +74,9 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
 
     ``library`` is the name of the run's client library, and ``description`` is that of its cluster.
     """
-    if broken := results.broken_rule_of(anomaly):
-        return TIKV._replace(doubt="the client library") if broken.may_be_of_library else TIKV
+    broken = results.broken_rule_of(anomaly)
+    if broken or anomaly.name.startswith(LEAKED):  # these may be in no verdict
+        return TIKV._replace(doubt="the client library") if broken and broken.may_be_of_library else TIKV
     verdict = next(each for each in results.verdicts if anomaly in each.anomalies)
     if verdict.checker == SERVERS:
         return server_tracker(_ended_node(verdict, anomaly), description)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from typing import Final
 
 from quorumquake.checkers.backups.checker import BackupChecker
@@ -28,16 +28,9 @@ from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.nemesis.storage_faults import StorageFault
-from quorumquake.reports.run_facts import store_versions
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
 _TASK: Final = "quorumquake"  # the name of the log backup, and of its service safe point
-
-
-def _require_calls(versions: Iterable[str]) -> None:
-    """Refuse a TiKV that may lack a call of the log backup. Its checkpoint would look stalled."""
-    if old := [each for each in versions if is_older(each, OLDEST)]:
-        raise UsageError(f"--backups needs TiKV {release_name(OLDEST)} or later, not {old[0]}")
 
 
 class Backups(RecordsCommits):
@@ -63,7 +56,8 @@ class Backups(RecordsCommits):
             raise UsageError("--backups needs --cluster docker, which creates the stores for this run")
         if self.spec.docker.api_v2 or self.spec.keyspace:
             raise UsageError("--backups does not work with API version 2: use --api-version 1")
-        _require_calls([self.spec.docker.version])
+        if is_older(self.spec.docker.version, OLDEST):
+            raise UsageError(f"--backups needs TiKV {release_name(OLDEST)} or later, not {self.spec.docker.version}")
 
     # The run.
 
@@ -72,7 +66,6 @@ class Backups(RecordsCommits):
         from quorumquake.harness.workers.own_client import own_backups  # noqa: PLC0415 (a check loads no client)
 
         run = self.run
-        _require_calls(store_versions(run.cluster.describe().get("stores")))  # a tag can be anything
         facilities = facilities_of(run.cluster)
         assert run.folder is not None
         assert facilities.backup_folder is not None

@@ -76,7 +76,9 @@ func (c *coordinator) advance(ctx context.Context, _ *request, answer *reply) (e
 			go c.subscribe(each)
 		}
 	}
-	c.poll(polling)
+	if err := c.poll(polling); err != nil {
+		return err
+	}
 	spans := c.progress.spans()
 	if answer.Files, err = c.log.readNew(); err == nil {
 		answer.Spans = spans
@@ -112,22 +114,28 @@ func (c *coordinator) flushedIn(events []*logbackup.FlushEvent, address string) 
 }
 
 // poll asks the leader of each region for its checkpoint at its current epoch, because a subscription can miss one.
-func (c *coordinator) poll(ctx context.Context) {
+//
+// It fails only if a store lacks the call. Otherwise the checkpoint of such a store would look stalled.
+func (c *coordinator) poll(ctx context.Context) error {
 	for rest := c.all(); !rest.isEmpty(); {
 		p, err := c.firstPart(ctx, rest)
 		if err != nil {
-			return
+			break
 		}
 		rest.Start = p.End
 		regions := []*logbackup.RegionIdentity{{Id: p.region.Id, EpochVersion: p.region.RegionEpoch.GetVersion()}}
 		ask := &logbackup.GetLastFlushTSOfRegionRequest{Regions: regions}
-		got, _ := logbackup.NewLogBackupClient(p.leader.conn).GetLastFlushTSOfRegion(ctx, ask)
+		got, err := logbackup.NewLogBackupClient(p.leader.conn).GetLastFlushTSOfRegion(ctx, ask)
+		if isUnsupported(err) {
+			return err
+		}
 		for _, each := range got.GetCheckpoints() {
 			if each.Err == nil {
 				c.progress.raise(span{p.keys, each.Checkpoint, p.leader.address})
 			}
 		}
 	}
+	return nil
 }
 
 // announce publishes r.TS as the task's checkpoint, from which a new leader scans. It returns why the task has paused.
