@@ -10,7 +10,6 @@ from quorumquake.checkers.backups.checker import BackupChecker
 from quorumquake.checkers.kinds import BANK
 from quorumquake.cluster.api.backups import FLUSH_MS, RESOLVE_MS
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.cluster.tikv.releases import OLDEST, is_older, release_name
 from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.config.options import RunOptions, RunSpec
@@ -51,13 +50,15 @@ class Backups(RecordsCommits):
         return AddedFaults((StorageFault.kind,) if options.backups else ())
 
     def refuse(self, workload: Workload) -> None:
+        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check loads nothing of TiKV)
+
         super().refuse(workload)
         if self.spec.docker is None:
             raise UsageError("--backups needs --cluster docker, which creates the stores for this run")
         if self.spec.docker.api_v2 or self.spec.keyspace:
             raise UsageError("--backups does not work with API version 2: use --api-version 1")
-        if is_older(self.spec.docker.version, OLDEST):
-            raise UsageError(f"--backups needs TiKV {release_name(OLDEST)} or later, not {self.spec.docker.version}")
+        if releases.is_older(version := self.spec.docker.version, releases.OLDEST):
+            raise UsageError(f"--backups needs TiKV {releases.release_name(releases.OLDEST)} or later, not {version}")
 
     # The run.
 
