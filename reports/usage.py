@@ -27,8 +27,10 @@ _STYLES: Final = [
 ]
 _POINTS: Final = 400  # of a curve
 _TEMPLATE: Final = """
-{% for each in found %}<p><b>{{ each }}</b></p>{% endfor %}
-{% if rows %}{{ parts.table(["an idle store must not keep", "given back by", "not judged"], rows) }}{% endif %}
+{% for each in found %}<p><b>Leak.</b> {{ each }}</p>{% endfor %}
+{% if rows %}
+{{ parts.table(["an idle store must not keep", "stores that gave it back", "stores not judged"], rows) }}
+{% endif %}
 {% if figure %}<div class="scroll">{{ figure(seen.causes) }}</div>
 <p class="caption">These curves decide no verdict: caches grow, and a restart resets all but the disk. A store is not
 measured while it is down, and no disk while any has a fault.</p>{% endif %}
@@ -43,7 +45,7 @@ def usage_sections(results: Results, folder: RunFolder) -> list[Section]:
     with contextlib.suppress(UsageError):  # the check has warned of it
         samples = [each for each in read_usage(folder) if isinstance(each, Usage)]
     rows = [
-        (holding.noun, listed(leaks.released.get(name, ())), leaks.not_judged.get(name, ""))
+        (holding.noun, listed(leaks.released.get(name, ["none"])), leaks.not_judged.get(name, "none"))
         for name, holding in HOLDINGS.items()
     ]
     values = {
