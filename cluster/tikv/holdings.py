@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import re
 import ssl
 import time
@@ -83,7 +84,7 @@ class StoreHoldings:
         self._api = api
         self._hosts = hosts
         self._name_at = name_at
-        self._timers = timers
+        self._timers = functools.cache(timers)  # each call would build and parse the stores' files
         self._shares_machine = shares_machine
 
     def bounds_ms(self) -> dict[str, int]:

@@ -179,7 +179,7 @@ def _write_from_copy(copy: CleanCopy, spec: RunSpec, out: Path, whole: Results, 
     facts = issue_facts(copy, spec, results, cleaned)
     if facts.shrunk:
         copy.add(SHRUNK_SCENARIO, facts.shrunk.scenario)
-    _write_files(copy, facts, None if anomaly.rule or not whole.anomalies() else story, tracker, out)
+    _write_files(copy, facts, None if anomaly.rule else story, tracker, out)
     may_be_known = spec.change_feed and anomaly.name == CRASH and tracker.project == TIKV.project
     known = feed_panic_notes(store_versions(cluster.get("stores"))) if may_be_known else []
     return [

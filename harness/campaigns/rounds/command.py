@@ -44,6 +44,7 @@ from quorumquake.harness.core.errors import (
     worst_code,
 )
 from quorumquake.harness.core.text import count
+from quorumquake.harness.outcomes.rounds import RoundsSummary
 from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
 from quorumquake.reports.console import as_json, say, say_notes, show
@@ -113,9 +114,14 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             codes.append(ExitCode.INTERRUPTED)
         code = worst_code([*codes, code_of_search(tally)])
         summary = summarise_search(folder, tally, code, interrupted=is_stopped, version=common.version)
-        summary = msgspec.structs.replace(summary, report=write_search_page(rounds_overview(summary)))
-        show(as_json(summary) if options.format == "json" else rounds_text(summary, details=options.details))
-        return write_for_ci(rounds_overview(summary).outcomes(), junit_file, code)
+        return _present(summary, options, junit_file)
+
+
+def _present(summary: RoundsSummary, options: ExploreOptions, junit_file: Path | None) -> ExitCode:
+    """Write the page of a search, print its result, and return the exit code."""
+    summary = msgspec.structs.replace(summary, report=write_search_page(rounds_overview(summary)))
+    show(as_json(summary) if options.format == "json" else rounds_text(summary, details=options.details))
+    return write_for_ci(rounds_overview(summary).outcomes(), junit_file, summary.exit_code)
 
 
 def limits_of(options: ExploreOptions) -> Limits:

@@ -81,7 +81,7 @@ class Sort(ABC):
         trials: the trials that its rounds consist of. ``--only-new`` leaves out the triggers of known bugs in those.
         own_nemeses: nemeses that no other sort may draw. A search without ``--nemesis`` has them.
         ruled_out_by: the options with which the search draws no such round, and says so.
-        theme_phrase: how a search prints the theme of a round.
+        theme_phrase: how a search prints the theme of a round; empty if the theme says nothing to the user.
         is_urgent: whenever it can draw, it precedes the sorts that share the time.
         weight: multiplies its share of the time.
         shortest_s: a round must test for that long to reach a verdict.
@@ -144,5 +144,5 @@ class Sort(ABC):
 
     def phrases(self, recipe: Recipe) -> list[str]:
         """Return the theme and the drawn options of a round as phrases for the user."""
-        theme = [self.theme_phrase.format(recipe.theme)] if recipe.theme else []
+        theme = [self.theme_phrase.format(recipe.theme)] if recipe.theme and self.theme_phrase else []
         return theme + recipe.choices()

@@ -25,6 +25,7 @@ class WithBackups(DeepRun):
     """A guided round in which TiKV also backs up and restores the keys."""
 
     name = title = _BACKUPS
+    theme_phrase = ""
     shortest_s = 60  # for a backup, an increment and a restore
     overhead_s = 55  # the last restore waits for a flush
 
@@ -45,7 +46,3 @@ class WithBackups(DeepRun):
         workload = turn.stream.choice(WORKLOADS)
         recipe = draw_guided(dataclasses.replace(turn, nemeses=[*turn.nemeses, StorageFault.kind]), workload)
         return replace(recipe, options=recipe.options | _ON, theme=_BACKUPS)
-
-    def phrases(self, recipe: Recipe) -> list[str]:
-        """Leave out the theme, since the options have it."""
-        return recipe.choices()

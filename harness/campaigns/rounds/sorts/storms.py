@@ -29,6 +29,7 @@ class Storms(DeepRun):
 
     name = STORM
     title = "storms"
+    theme_phrase = ""
     shortest_s = 90  # its programs take long to reach their traps
     overhead_s = 50  # its last programs and its probes follow the time limit
 
@@ -65,10 +66,6 @@ class Storms(DeepRun):
         fixed: dict[str, Any] = _LIGHT | {"replicas": _REPLICAS[turn.drawn % len(_REPLICAS)]}
         options = {name: fixed.get(name, value) for name, value in drawn.items()}
         return Recipe(STORM, seed, _draw_nemeses(turn), options | {"record-messages": True}, theme=_THEME)
-
-    def phrases(self, recipe: Recipe) -> list[str]:
-        """Leave out the theme, which is always the same."""
-        return recipe.choices()
 
 
 def _draw_nemeses(turn: Turn) -> tuple[str, ...]:
