@@ -1,5 +1,6 @@
 """Our drivers and the example pass `quorumquake test-driver` on the stand-in."""
 
+import asyncio
 import json
 import shlex
 import shutil
@@ -8,7 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from quorumquake.cluster.tikv.clients.client_rust.build import build_program
+from quorumquake.harness.campaigns.driver_contract.dialogue import ContractTest
 from quorumquake.harness.campaigns.driver_contract.raw_calls import RAW_CALLS
+from quorumquake.harness.campaigns.driver_contract.suite import ContractSuite
 from tests.support.beds import RUST
 from tests.support.forked import quorumquake
 from tests.support.needs import need_go, need_rust
@@ -55,6 +59,24 @@ def test_client_go_keeps_the_contract(cluster):
 def test_client_rust_keeps_the_contract(cluster):
     need_rust()
     assert passed_tests(cluster, "--client", "client-rust") >= {"pessimistic", "async", "one-phase", "scan-reverse"}
+
+
+@RUST
+def test_client_rust_reports_the_start_ts_if_a_request_times_out_before_its_turn(cluster):
+    need_rust()
+
+    async def behind_slow_read(talk):
+        txn = await talk.begin()
+        slow = talk.request("get", txn=txn, keys=[talk.prefix + b"%d" % number for number in range(5000)])
+        late = talk.request("get", txn=txn, keys=talk.keys("a"), timeout_ms=1)
+        talk.link.send(slow, late)
+        reply = await talk.outcome(late)
+        assert reply["error"] == "unavailable"
+        assert reply["start_ts"]
+
+    suite = ContractSuite([str(build_program())], {})
+    asyncio.run(suite.run([ContractTest("late", behind_slow_read)], {"pd": [cluster.url.removeprefix("pd://")]}))
+    assert (suite.result.failed, suite.result.passed) == ([], ["late"])
 
 
 @pytest.mark.tikv_client

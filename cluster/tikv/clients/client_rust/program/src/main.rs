@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::{io, panic, process, thread};
 
 use client::{Client, Settings};
-use errors::{in_time, refused};
+use errors::in_time;
 use protocol::{Answer, Outcome, Reply, Request};
 
 /// The library refuses `raw-batch-delete` in its atomic mode.
@@ -62,8 +62,7 @@ impl Server {
 
     fn continue_transaction(&mut self, request: Request) {
         let (number, is_last) = (request.txn, request.ends_transaction());
-        let unknown = || tokio::spawn(async { Err(refused("the transaction is not open")) });
-        let previous = self.transactions.remove(&number).unwrap_or_else(unknown);
+        let previous = self.transactions.remove(&number).unwrap_or_else(txn::not_open);
         let turn = txn::follow(previous, request, self.replies.clone());
         if !is_last {
             self.transactions.insert(number, turn);

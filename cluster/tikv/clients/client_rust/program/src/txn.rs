@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::sync::mpsc::Sender;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tikv_client::{CheckLevel, TimestampExt, Transaction, TransactionOptions};
 use tokio::sync::OwnedRwLockReadGuard;
@@ -10,13 +10,18 @@ use tokio::task::JoinHandle;
 use tokio::time::{timeout_at, Instant};
 
 use crate::client::{read, Client};
-use crate::errors::{in_time, timed_out, unknown_operation, UNDETERMINED};
+use crate::errors::{in_time, refused, timed_out, unknown_operation, UNDETERMINED};
 use crate::protocol::{Answer, Outcome, Reply, Request, Write};
 
-/// The task of a transaction's last request. It yields the transaction, or the error of `begin`.
-pub type Turn = JoinHandle<Outcome<Txn>>;
+/// A transaction's last request.
+pub struct Turn {
+    /// Yields the transaction, or the error of `begin`.
+    task: JoinHandle<Outcome<Txn>>,
+    /// A request must report this even if its time ends before it gets the transaction.
+    start_ts: Arc<OnceLock<u64>>,
+}
 
-pub struct Txn {
+struct Txn {
     inner: Transaction,
     pessimistic: bool,
     written: HashSet<Vec<u8>>,
@@ -25,11 +30,19 @@ pub struct Txn {
 
 pub fn begin(client: Arc<Client>, request: Request) -> Turn {
     let (deadline, open) = (request.deadline(), client.keep_open());
-    tokio::spawn(async move {
+    let start_ts = Arc::new(OnceLock::new());
+    let shared_ts = start_ts.clone();
+    let task = tokio::spawn(async move {
         let begin = async { Ok(client.transactional().await?.begin_with_options(options(&request)?).await?) };
         let inner = in_time(&request, deadline, begin).await?;
+        shared_ts.get_or_init(|| inner.start_timestamp().version());
         Ok(Txn { inner, pessimistic: request.pessimistic, written: HashSet::new(), _client: open })
-    })
+    });
+    Turn { task, start_ts }
+}
+
+pub fn not_open() -> Turn {
+    Turn { task: tokio::spawn(async { Err(refused("the transaction is not open")) }), start_ts: Arc::default() }
 }
 
 fn options(begin: &Request) -> Outcome<TransactionOptions> {
@@ -45,22 +58,23 @@ fn options(begin: &Request) -> Outcome<TransactionOptions> {
 
 /// Carries out a request after the previous one, and replies by its deadline.
 pub fn follow(mut previous: Turn, request: Request, replies: Sender<Reply>) -> Turn {
-    let deadline = request.deadline();
-    tokio::spawn(async move {
-        let reply = |start_ts, outcome| drop(replies.send(Reply::new(&request, start_ts, outcome)));
-        let Ok(joined) = timeout_at(deadline, &mut previous).await else {
-            reply(0, Err(timed_out(&request)));
-            previous.await.expect("no task is cancelled")?.inner.rollback().await?;
+    let (deadline, start_ts) = (request.deadline(), previous.start_ts.clone());
+    let task = tokio::spawn(async move {
+        let reply = |outcome| drop(replies.send(Reply::new(&request, *previous.start_ts.get().unwrap_or(&0), outcome)));
+        let Ok(joined) = timeout_at(deadline, &mut previous.task).await else {
+            reply(Err(timed_out(&request)));
+            previous.task.await.expect("no task is cancelled")?.inner.rollback().await?;
             return Err(timed_out(&request));
         };
         let mut state = joined.expect("no task is cancelled");
         match &mut state {
-            Ok(txn) => reply(txn.inner.start_timestamp().version(), txn.serve(&request, deadline).await),
-            Err(_) if request.op == "rollback" => reply(0, Ok(Answer::Done {})),
-            Err(failure) => reply(0, Err(failure.clone())),
+            Ok(txn) => reply(txn.serve(&request, deadline).await),
+            Err(_) if request.op == "rollback" => reply(Ok(Answer::Done {})),
+            Err(failure) => reply(Err(failure.clone())),
         }
         state
-    })
+    });
+    Turn { task, start_ts }
 }
 
 impl Txn {
