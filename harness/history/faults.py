@@ -216,7 +216,8 @@ def _remove(fault: InjectedFault, invocation: Op, op: Op, measured: Any, verifie
 
 def _are_foreign(ops: Sequence[Op]) -> bool:
     """Whether the nemesis of another tool may have recorded these operations."""
-    return any(op.f not in REQUESTS for op in ops) and not any(map(_has_id, ops))
+    # Our runs also heal and settle when they had no fault, and these operations have no id.
+    return any(op.f not in REQUESTS and op.f != HEAL_ALL for op in ops) and not any(map(_has_id, ops))
 
 
 def _has_id(op: Op) -> bool:

@@ -29,6 +29,7 @@ def operations(text, values=()):
         ("stop-partition start-partition stop-partition", ["partition 20-50"]),
         ("start stop start", ["unnamed fault 0-30", "unnamed fault 40-999"]),
         ("stop", []),
+        ("cold-keys heal-all settle", []),  # a run of our own without a fault
         ("kill start pause resume", ["kill 0-30", "pause 40-70"]),
         ("kill-pd kill-kv start-kv start-pd", ["kill-pd 0-70", "kill-kv 20-50"]),
         (
