@@ -244,9 +244,14 @@ def _is_lifetime_of_absent_key(case: _Case) -> bool:
 
 def _has_delete_mark(case: _Case) -> bool:
     """Return whether the key was last written by a delete of single keys. A range is deleted without marks."""
-    before = case.trace.program.steps[: case.violation.steps[0] - 1]
-    writes = [step for step in before if step.call in ("raw-put", "raw-delete") and case.step.keys in step.keys]
-    return bool(writes) and writes[-1].call == "raw-delete" and "range" not in writes[-1].mode.split()
+    key = case.step.keys
+    has_mark = False
+    for step in case.trace.program.steps[: case.violation.steps[0] - 1]:
+        if step.call == "raw-delete" and "range" in step.mode.split():
+            has_mark &= not step.keys[:1] <= key <= step.keys[-1:]
+        elif step.call in ("raw-put", "raw-delete") and key in step.keys:  # after a swap, the key would not be absent
+            has_mark = step.call == "raw-delete"
+    return has_mark
 
 
 # By the id of a finding: whether a case has its symptom, and whether the record proves its cause.

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from quorumquake.checkers.requests.judge import broken_promise
 from quorumquake.checkers.shipped.programs import recognise_program
@@ -30,15 +31,25 @@ def test_the_clients_take_each_step_of_a_finding(name):
     assert {each.status for each in outcomes_of(name)} == {"ok"}
 
 
+DELETE = Step(0, "raw-delete", "b")
+
+
 @pytest.mark.parametrize(
-    ("first", "relation"),
-    [('"raw-delete", "keys": "a"', "matches"), ('"raw-delete", "keys": "a", "how": "range"', "resembles"),
-     ('"raw-delete", "keys": "b"', "resembles")],
-)  # fmt: skip
-def test_the_lifetime_of_a_deleted_key_is_known_only_after_a_delete_mark(tmp_path, first, relation):
-    file = tmp_path / "program.json"
-    file.write_text((EXAMPLES / "deleted-key-ttl.json").read_text().replace('"raw-delete", "keys": "a"', first))
-    program, store = read_program(file), ModelStore()
+    ("before", "relation"),
+    [
+        (None, "matches"),  # the example
+        ([Step(0, "raw-delete", "b", "range")], "resembles"),
+        ([Step(0, "raw-delete", "a")], "resembles"),
+        ([DELETE, Step(0, "raw-delete", "ac", "range")], "resembles"),
+        ([DELETE, Step(0, "raw-delete", "c", "range")], "matches"),
+        ([DELETE, Step(0, "raw-swap", "b", "outdated")], "matches"),
+        ([DELETE, Step(0, "raw-put", "b", "expiring")], "resembles"),
+    ],
+)
+def test_the_lifetime_of_a_deleted_key_is_known_only_after_a_delete_mark(before, relation):
+    program, store = read_program(EXAMPLES / "deleted-key-ttl.json"), ModelStore()
+    if before:
+        program = replace(program, steps=(*before, Step(0, "raw-get", "b", "ttl")))
 
     def answer(ask):
         return {} if ask.call == "RawGetKeyTTL" else store.answer(ask)
