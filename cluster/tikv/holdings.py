@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import functools
 import re
-import ssl
 import time
 import zlib
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
@@ -20,6 +19,7 @@ from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.process_usage import seen_by, usage_of
 from quorumquake.cluster.tikv.layout import DATA
 from quorumquake.cluster.tikv.meter import reachable_status_address
+from quorumquake.cluster.tikv.metrics_page import fetch_page
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo
 from quorumquake.cluster.tikv.replica_state import read_replica_state
 from quorumquake.cluster.tikv.timers import LeakTimers
@@ -132,13 +132,10 @@ class StoreHoldings:
         return (await self._hosts[node].state()).pid if self._shares_machine and node in self._hosts else 0
 
     async def _read(self, client: httpx.AsyncClient, store: _Store, empty: Reading) -> Reading:
-        try:
-            answer = await client.get(f"{store.url}/metrics", headers={"Accept-Encoding": "identity"})
-            page = answer.raise_for_status().text
-        except (httpx.HTTPError, httpx.InvalidURL, ssl.SSLError):
+        if (page := await fetch_page(client, f"{store.url}/metrics", _PAGE_S, may_compress=False)) is None:
             empty.unseen.update(dict.fromkeys(HOLDINGS, "the store did not answer"))
             return empty
-        reading = gauges_in(page, empty, len(store.epochs))
+        reading = gauges_in(page.decode(errors="replace"), empty, len(store.epochs))
         pid = await self._pid_of(store.node)
         for holding, folder in ((leaks.SNAPSHOT_FILES, "snap"), (leaks.IMPORT_FILES, "import")):
             try:

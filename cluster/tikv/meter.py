@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
-import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
@@ -17,6 +15,7 @@ import httpx
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.hosts.host import Order
+from quorumquake.cluster.tikv.metrics_page import MetricsPage, fetch_page
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.harness.core import reach
 from quorumquake.harness.core.reach import LONG_VALUES, ROWS, Reach, sum_known
@@ -24,17 +23,6 @@ from quorumquake.harness.core.reach import LONG_VALUES, ROWS, Reach, sum_known
 EVERY_S: Final = 30.0  # a page takes much CPU time, but a server that crashes loses what it has counted since
 READ_S: Final = 3.0  # for a page
 BEFORE_END_S: Final = 1.0  # the same if a fault waits for it
-PAGE_BYTES: Final = 64 * 2**20  # a page has 2 MB
-
-_LINE: Final = re.compile(
-    rb"\n(process_start_time_seconds|tikv_(?:"
-    rb"engine_event_total|engine_estimate_num_keys|snapshot_size_(?:bucket|count)|raftstore_admin_cmd_total"
-    rb"|raftstore_raft_sent_message_total|raftstore_apply_value_size_(?:bucket|count)|scheduler_stage_total"
-    rb"|pd_request_duration_seconds_count|storage_mvcc_gc_delete_versions_sum"
-    rb"))(?:\{([^}\n]{0,500})\})? (\d{1,20}(?:\.\d{1,20})?(?:e\+?\d\d?)?)(?=\s|$)"
-)
-_UNCOMPRESSED: Final = {"Accept-Encoding": "identity"}  # gzip would take CPU time from a store under load
-_OWN_KEYS: Final = 1  # in the column family of long values: the identity of the store
 
 
 @dataclass
@@ -203,18 +191,9 @@ class StoreMeter:
         """Return the metrics of a store; None if it does not answer in time, or with none of the series."""
         if self._api is None or self._client is None:
             return None
-        content = bytearray()
-        headers = _UNCOMPRESSED if self.every_s else {}
-        try:
-            url = self._api.access.url(address, "/metrics")
-            async with asyncio.timeout(limit_s), self._client.stream("GET", url, headers=headers) as answer:
-                async for part in answer.raise_for_status().aiter_bytes():
-                    content += part
-                    if len(content) > PAGE_BYTES:
-                        return None
-        except (httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, TimeoutError):
+        url = self._api.access.url(address, "/metrics")
+        if (whole := await fetch_page(self._client, url, limit_s, may_compress=not self.every_s)) is None:
             return None
-        whole = bytes(content)
         self.on_page(whole)
         page = MetricsPage(whole)
         return page if page.counts() else None
@@ -226,86 +205,6 @@ def reachable_status_address(address: str, status_address: str) -> str:
     if host in ("0.0.0.0", "[::]"):  # noqa: S104 (nothing listens here)
         return f"{address.rpartition(':')[0]}:{port}"
     return status_address
-
-
-class MetricsPage:
-    """A page in the text format of Prometheus. Of its 27,000 lines, it keeps the few that the table needs."""
-
-    def __init__(self, content: bytes) -> None:
-        self._series: dict[str, list[tuple[set[str], float]]] = {}
-        for name, labels, value in _LINE.findall(b"\n" + content):
-            found = set(labels.decode(errors="replace").split(","))
-            self._series.setdefault(name.decode(), []).append((found, float(value)))
-
-    @property
-    def started(self) -> int:
-        """When the process started, which tells it from the one before it; 0 if the page does not say."""
-        return self._sum("process_start_time_seconds") or 0
-
-    def counts(self) -> dict[str, int]:
-        """Return how many elections, splits and other events the page shows since the process started.
-
-        Elections are requests for votes here, and merges and long values count on each replica: see ``per_event``.
-        """
-        finished = "tikv_scheduler_stage_total"
-        found = {
-            reach.ELECTIONS: self._sum("tikv_raftstore_raft_sent_message_total", type="vote"),
-            # The counter of applied splits lags, so it would count those before the main phase.
-            reach.SPLITS: self._sum("tikv_pd_request_duration_seconds_count", type="report_batch_split"),
-            reach.MERGES: self._sum("tikv_raftstore_admin_cmd_total", type="commit_merge", status="success"),
-            reach.FLUSHES: self._late("tikv_engine_event_total", db="kv", type="flush"),
-            reach.COMPACTIONS: self._late("tikv_engine_event_total", db="kv", type="compaction"),
-            reach.LONG_VALUES: self._long_values(),
-            reach.SNAPSHOTS: self._snapshots(),
-            # Both the compaction filter and the GC worker add to it.
-            reach.VERSIONS_COLLECTED: self._late("tikv_storage_mvcc_gc_delete_versions_sum"),
-            reach.LOCKS_RESOLVED: reach.sum_known(
-                self._sum(finished, stage="write_finish", type=each) for each in ("resolve_lock", "resolve_lock_lite")
-            ),
-        }
-        return {row: number for row, number in found.items() if number is not None}
-
-    def long_values_held(self) -> int | None:
-        """Return the estimated number of large values in the store: the keys of its ``default`` column family.
-
-        Return None if that metric is missing, or if the store counts writes by size, as it does since TiKV 8.
-        """
-        counts_writes = "tikv_raftstore_apply_value_size_count" in self._series
-        return None if counts_writes else self._sum("tikv_engine_estimate_num_keys", db="kv", cf="default")
-
-    def _snapshots(self) -> int | None:
-        """Count the snapshots that the store has built, without the lowest bucket, which has the empty ones."""
-        return self._late("tikv_snapshot_size_count") and self._above("tikv_snapshot_size", 1024)
-
-    def _long_values(self) -> int | None:
-        """Return the number of writes above 256 bytes; None if the metrics are missing.
-
-        Locks can be large too, so the result is 0 unless the ``default`` column family holds values of clients.
-        """
-        large = self._above("tikv_raftstore_apply_value_size", 256)
-        held = self._sum("tikv_engine_estimate_num_keys", db="kv", cf="default")
-        if large is None or held is None:
-            return None
-        return large if held > _OWN_KEYS else 0
-
-    def _sum(self, name: str, **labels: str) -> int | None:
-        """Add the series that have these labels; None if there is none."""
-        wanted = {f'{label}="{value}"' for label, value in labels.items()}
-        return reach.sum_known(round(value) for found, value in self._series.get(name, ()) if wanted <= found)
-
-    def _late(self, name: str, **labels: str) -> int | None:
-        """Sum a metric that appears only with its first event.
-
-        If the metric is absent, return 0 if the storage engine reports other metrics, and else None.
-        """
-        found = self._sum(name, **labels)
-        return 0 if found is None and "tikv_engine_estimate_num_keys" in self._series else found
-
-    def _above(self, histogram: str, bound: int) -> int | None:
-        """Count the samples above a bound of a histogram."""
-        samples = self._sum(f"{histogram}_count")
-        below = self._sum(f"{histogram}_bucket", le=str(bound))
-        return None if samples is None or below is None else max(samples - below, 0)
 
 
 def per_event(row: str, replicas: int) -> int:

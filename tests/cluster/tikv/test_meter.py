@@ -16,7 +16,7 @@ from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.tikv import meter as module
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.meter import MetricsPage
+from quorumquake.cluster.tikv.metrics_page import MetricsPage
 from quorumquake.harness.core.reach import ROWS
 
 DEEP, DEFAULT = ((Path(__file__).parent / "metrics" / f"{name}.txt").read_text() for name in ("deep", "default"))
