@@ -108,6 +108,7 @@ def _leak(holding: str, of_stores: Sequence[Sequence[Reading]], bound_ms: int) -
         named = f": {', '.join(last.named[holding])}" if last.named.get(holding) else ""
         oldest = f"; the oldest is {last.oldest_s:,} s old" if holding == SNAPSHOTS else ""
         span = duration(last.time - kept[0].time)
-        sentences.append(printable(f"{last.node} still had {last.held[holding]:,} after {span}{oldest}{named}.", 600))
+        amount = f"{last.held[holding]:,} after {span}{oldest}{named}"
+        sentences.append(printable(f"The store {last.node} still had {amount}.", 600))
     sentences.append(f"All faults and clients had ended, and the bound is {duration(bound_ms * MILLISECOND)}.")
     return Anomaly(name, [], " ".join(sentences))
