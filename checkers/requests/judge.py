@@ -31,7 +31,7 @@ def violations_in(trace: Trace) -> list[Violation]:
     if not trace.against:
         return [broken] if broken else []
     found = [broken] if broken else []
-    if (other := broken_promise(trace.against)) and not (broken and broken.rule == other.rule):
+    if (other := broken_promise(trace.against)) and not (broken and broken.likeness == other.likeness):
         explanation = f"In {OTHER_BUILD}: {other.explanation}"
         found.append(msgspec.structs.replace(other, explanation=explanation, about=OTHER_BUILD))
     return found or [_as_change(each) for each in compare(trace.against, trace.outcomes, trace.lacking).differences]

@@ -2,31 +2,58 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
+
+from msgspec.structs import replace
 
 from quorumquake.checkers.requests.history import Exchange
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.harness.core.requests import Message
 
+DELETE_MARK: Final = "the lifetime of a delete mark"  # see docs/findings/deleted-key-ttl.md
 _LONGEST_PROGRAM_S: Final = 3600
 
 Table = dict[str, tuple[str, int]]  # the value and the lifetime of each key; 0 for one that never expires
 
 
 def judge_raw(exchanges: Sequence[Exchange]) -> Iterator[Violation]:
-    """Yield the raw calls whose answers differ from those of a dictionary."""
+    """Yield the raw calls whose answers differ from those of a dictionary.
+
+    Those about ``DELETE_MARK`` come last, so that this known bug hides no other.
+    """
     table: Table = {}
+    marked: set[str] = set()
+    known: list[Violation] = []
     for step, sent in exchanges:
         if sent.call == "pause":  # the step that writes a key for one second also waits for longer
             table = {key: each for key, each in table.items() if each[1] != 1}
         if not sent.call.startswith("Raw"):
             continue
         expected, answer = _answer(table, sent.call, sent.request), dict(sent.answer)
+        marked = _marked_after(marked, sent.call, sent.request) - table.keys()
         if 0 < expected.get("ttl", 0) - answer.get("ttl", 0) < _LONGEST_PROGRAM_S:
             answer["ttl"] = expected["ttl"]
         if answer != (expected := {name: value for name, value in expected.items() if value}):
-            yield Violation("wrong-raw-answer", (step,), f"{sent.call} answered {answer}, and not {expected}.")
+            wrong = Violation("wrong-raw-answer", (step,), f"{sent.call} answered {answer}, and not {expected}.")
+            if sent.call == "RawGetKeyTTL" and not answer and sent.request["key"] in marked:
+                known.append(replace(wrong, about=DELETE_MARK))
+            else:
+                yield wrong
+    yield from known
+
+
+def _marked_after(marked: set[str], call: str, request: Message) -> set[str]:
+    """Return the keys with a delete mark. The deletion of a range writes no marks, and removes earlier ones."""
+    match call:
+        case "RawDelete":
+            return marked | {request["key"]}
+        case "RawBatchDelete":
+            return marked.union(request["keys"])
+        case "RawDeleteRange":
+            return marked.difference(_keys_in(marked, request))
+        case _:
+            return marked
 
 
 def _answer(table: Table, call: str, request: Message) -> Message:
@@ -59,6 +86,6 @@ def _answer(table: Table, call: str, request: Message) -> Message:
     return {}
 
 
-def _keys_in(table: Table, bounds: Message) -> list[str]:
+def _keys_in(keys: Iterable[str], bounds: Message) -> list[str]:
     low, high = sorted((bounds["start_key"], bounds["end_key"]))
-    return sorted((key for key in table if low <= key < high), reverse=bounds.get("reverse", False))
+    return sorted((key for key in keys if low <= key < high), reverse=bounds.get("reverse", False))

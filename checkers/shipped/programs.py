@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from quorumquake.checkers.requests.raw import DELETE_MARK
 from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.checkers.store.programs import CRASH, STUCK, Violation, judge
 from quorumquake.harness.core.known import Recognition, contains
@@ -69,7 +70,9 @@ def recognise_program(
         versions: the versions that the stores report.
         client_go: the version of client-go. Like an unknown version of a store, an empty one may have any fix.
     """
-    if isinstance(found, str) or found.rule == CRASH:
+    if program.requests:  # their clients avoid the other bugs that we know
+        candidates = {"deleted-key-ttl": True} if isinstance(found, Violation) and found.about == DELETE_MARK else {}
+    elif isinstance(found, str) or found.rule == CRASH:
         text = found if isinstance(found, str) else found.explanation
         is_proven = bool(_PANIC_OF_ROLLBACK.search(text)) and _repeats_lock_and_prewrite(program)
         if not is_proven:
@@ -238,22 +241,6 @@ def _asked_no_region(case: _Case) -> bool:
     return case.violation.by_library and case.outcome in empty and judge(Trace(case.trace.program, others)) is None
 
 
-def _is_lifetime_of_absent_key(case: _Case) -> bool:
-    return case.violation.explanation == "RawGetKeyTTL answered {}, and not {'not_found': True}."
-
-
-def _has_delete_mark(case: _Case) -> bool:
-    """Return whether the key was last written by a delete of single keys. A range is deleted without marks."""
-    key = case.step.keys
-    has_mark = False
-    for step in case.trace.program.steps[: case.violation.steps[0] - 1]:
-        if step.call == "raw-delete" and "range" in step.mode.split():
-            has_mark &= not step.keys[:1] <= key <= step.keys[-1:]
-        elif step.call in ("raw-put", "raw-delete") and key in step.keys:  # after a swap, the key would not be absent
-            has_mark = step.call == "raw-delete"
-    return has_mark
-
-
 # By the id of a finding: whether a case has its symptom, and whether the record proves its cause.
 _MATCHERS: Final[dict[str, tuple[Callable[[_Case], bool], Callable[[_Case], bool]]]] = {
     "lock-beside-async-commit": (
@@ -264,6 +251,6 @@ _MATCHERS: Final[dict[str, tuple[Callable[[_Case], bool], Callable[[_Case], bool
     "unlisted-check": (_is_false_failure_with_check, _failed_at_unlisted_check),
     "repeated-shared-lock": (_is_repeated_shared_lock, _lost_values_in_retry),
     "open-reverse-scan": (_is_open_reverse_scan, _asked_no_region),
-    "deleted-key-ttl": (_is_lifetime_of_absent_key, _has_delete_mark),
 }
-PROVABLE: Final = frozenset(("late-lock-panic", *_MATCHERS))  # the findings that a program can match
+# The findings that a program can match.
+PROVABLE: Final = frozenset(("late-lock-panic", "deleted-key-ttl", *_MATCHERS))

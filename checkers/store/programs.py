@@ -64,7 +64,7 @@ class Violation(msgspec.Struct, frozen=True):
         steps: the numbers of the steps that show it; the first is the call that broke the rule. A crash has none.
         explanation: in a sentence or two.
         by_library: whether the requests show that client-go gave the wrong answer, and not TiKV.
-        about: what else two violations of single requests must share to be one: the build, or what has changed.
+        about: what else two violations of single requests must share to be one: a build, a change or a cause.
     """
 
     rule: str

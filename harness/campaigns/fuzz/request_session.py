@@ -13,7 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.requests.judge import OTHER_BUILD, broken_promise, violations_in
-from quorumquake.checkers.store.programs import CRASH, Violation
+from quorumquake.checkers.store.programs import CRASH
 from quorumquake.cluster.api import Cluster, OnStep, ignore_step
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
@@ -28,7 +28,6 @@ from quorumquake.harness.campaigns.fuzz.session import FuzzSession
 from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster, describe_exit
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.finding import crash_signature
-from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.request_steps import BASIC
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
@@ -178,7 +177,3 @@ class RequestSession(FuzzSession):
         versions = [*self._result.versions, *self._result.against_versions]
         replicas = self.cluster.describe().get("max_replicas", 1)
         return left_out(versions, self._vouched, replicas=replicas, has_ttl=bool(self._access.keyspace))
-
-    def _recognise(self, trace: Trace, violation: Violation) -> Recognition | None:
-        """Return nothing: the clients avoid the bugs that we know."""
-        del trace, violation

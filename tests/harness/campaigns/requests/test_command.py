@@ -139,6 +139,24 @@ def search(monkeypatch, text, batches, **options):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    ("later", "code", "match"),
+    [("0 raw-get b", ExitCode.VALID, "deleted-key-ttl"), ("0 raw-get b ttl", ExitCode.ANOMALY, "")],
+)
+def test_only_new_accepts_the_lifetime_of_a_deleted_key_and_no_later_mistake(clusters, monkeypatch, later, code, match):
+    async def choose_steps(session, *_):
+        session._result.versions = ["8.5.4"]
+
+    right = ModelStore.answer
+    monkeypatch.setattr(ModelStore, "answer", lambda store, ask: {} if "TTL" in ask.call else right(store, ask))
+    monkeypatch.setattr(request_session.RequestSession, "_choose_steps", choose_steps)
+    monkeypatch.setattr(request_session.RequestSearch, "explore", lambda self, _: self.record(0, self.run(batch), None))
+    batch = [program_of(f"0 raw-delete a; 0 raw-get a ttl; {later}")]
+    result = command.run_fuzz(None, {"requests": True, "concurrency": 1, "only-new": True})
+    assert (result.exit_code, [each.match for each in result.findings]) == (code, [match])
+
+
+@pytest.mark.long
 def test_a_hang_is_shrunk_once_on_new_clusters_and_repeats_from_its_file(clusters, monkeypatch):
     result = search(monkeypatch, HANGING, batches=3)
     (finding,) = result.findings

@@ -38,12 +38,12 @@ DELETE = Step(0, "raw-delete", "b")
     ("before", "relation"),
     [
         (None, "matches"),  # the example
-        ([Step(0, "raw-delete", "b", "range")], "resembles"),
-        ([Step(0, "raw-delete", "a")], "resembles"),
-        ([DELETE, Step(0, "raw-delete", "ac", "range")], "resembles"),
+        ([Step(0, "raw-delete", "b", "range")], None),
+        ([Step(0, "raw-delete", "a")], None),
+        ([DELETE, Step(0, "raw-delete", "ac", "range")], None),
         ([DELETE, Step(0, "raw-delete", "c", "range")], "matches"),
         ([DELETE, Step(0, "raw-swap", "b", "outdated")], "matches"),
-        ([DELETE, Step(0, "raw-put", "b", "expiring")], "resembles"),
+        ([DELETE, Step(0, "raw-put", "b", "expiring")], None),
     ],
 )
 def test_the_lifetime_of_a_deleted_key_is_known_only_after_a_delete_mark(before, relation):
@@ -56,7 +56,7 @@ def test_the_lifetime_of_a_deleted_key_is_known_only_after_a_delete_mark(before,
 
     outcomes = answered_by(answer, play(program))
     label = recognise_program(program, outcomes, broken_promise(outcomes), ["8.5.4"])
-    assert (label.id, label.relation) == ("deleted-key-ttl", relation)
+    assert (label and label.relation) == relation
 
 
 def test_an_index_is_prewritten_after_its_rollback_only_on_request(tmp_path):
