@@ -23,7 +23,7 @@ from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_description, read_results
 from quorumquake.harness.config.command_options import SHRINK, ShrinkOptions
 from quorumquake.harness.config.given_options import fields_of
-from quorumquake.harness.config.options import CLIENT, SERVERS, RunSpec
+from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.leaks import LEAKED
 from quorumquake.harness.core.text import count, listed
@@ -82,7 +82,8 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         say(f"the new clusters cannot have these faults of the run: {listed(lacking)}")
     whole = Variant(frozenset(kinds))
     planned = {whole: scenarios.scenario(whole)}
-    folder = RunFolder.create(Path(typed.get("out", spec.out)), "shrink", f"seed{spec.seed}")
+    usual_out = spec.out if Path(spec.out).is_dir() else RUN["out"].default  # a search removes that of each round
+    folder = RunFolder.create(Path(typed.get("out", usual_out)), "shrink", f"seed{spec.seed}")
     say(f"looking for {sort} in runs of {length_s:g} s on new clusters in Docker, with {options['version']}")
     say(f"starting from {count(len(kinds), 'kind')} of faults; recording to {folder.path}")
 

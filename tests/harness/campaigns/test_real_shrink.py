@@ -26,6 +26,7 @@ def failed(tmp_path_factory):
 def shrink(failed, tmp_path, monkeypatch, capsys):
     """Return a function that shrinks the run with these outcomes, and returns the code, the output and the specs."""
     monkeypatch.setattr(tikv_in_docker, "engine_answers", lambda: False)
+    monkeypatch.chdir(tmp_path)
     folder = shutil.copytree(failed.folder.path, tmp_path / "run", ignore=shutil.ignore_patterns("shrunk.json"))
 
     def call(outcomes, *words, **changes):
@@ -38,9 +39,9 @@ def shrink(failed, tmp_path, monkeypatch, capsys):
             return outcome
 
         monkeypatch.setattr(command, "run", run)
-        edit_json(folder / "spec.json", **changes)
+        edit_json(folder / "spec.json", **{"out": str(tmp_path), **changes})
         with without_engine(lambda _: None):
-            code = guarded(lambda: invoke(["shrink", str(folder), "--out", str(tmp_path), *words]))
+            code = guarded(lambda: invoke(["shrink", str(folder), *words]))
         return code, capsys.readouterr(), specs
 
     return call
@@ -80,6 +81,12 @@ def test_the_repeats_of_a_broken_rule_record_and_count_only_that_rule(shrink, fa
     code, _, specs = shrink([same, KeyboardInterrupt()])
     assert code == 1
     assert all(spec.record_messages and "raft" not in spec.nemesis for spec in specs)
+
+
+@pytest.mark.parametrize(("words", "below"), [([], "runs"), (["--out", "mine"], "mine")])
+def test_the_removed_folder_of_a_round_does_not_return(shrink, tmp_path, words, below):
+    shrink([KeyboardInterrupt()], *words, out=str(tmp_path / "round3-scratch"))
+    assert {each.parent.name for each in tmp_path.glob("*/shrink")} == {below}
 
 
 def test_three_errors_in_a_row_end_the_search(shrink):
