@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -58,12 +59,17 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
 
 
 def run_fuzz(
-    file: Path | None, typed: Mapping[str, Any], accepted: Sequence[KnownAnomaly] = (), *, is_round: bool = False
+    file: Path | None,
+    typed: Mapping[str, Any],
+    accepted: Sequence[KnownAnomaly] = (),
+    *,
+    is_round: bool = False,
+    deadline: float = math.inf,
 ) -> FuzzResult:
     """Repeat the program in ``file``, or search without a file, with the ``typed`` options; write the result's folder.
 
     ``accepted`` stands in for the entries of ``--known`` on a machine that lacks the file. A round of ``explore``
-    spends less time on shrinking.
+    spends less time on shrinking, and none after the ``deadline`` of its search, on the monotonic clock.
 
     Raises:
         UsageError: the cluster is no real TiKV, or the file is no finding, or has a call that the cluster lacks.
@@ -83,7 +89,7 @@ def run_fuzz(
             say(f"{file}: {note}")
         tally = tally or _new_tally(spec, options, typed)
         known = read_known(Path(spec.known)) if spec.known else accepted
-        policy = ShrinkPolicy(known, spec.only_new, tally.result.client_anomalies == "ignore", is_round)
+        policy = ShrinkPolicy(known, spec.only_new, tally.result.client_anomalies == "ignore", is_round, deadline)
         session = (RequestSession if options.requests else FuzzSession)(spec, options, tally, policy)
         if not folder:
             folder = RunFolder.create(Path(spec.out), "fuzz", f"seed{spec.seed}").path

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import math
 import time
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -32,6 +33,7 @@ def find_culprit(
     must_stop: Callable[[], bool],
     *,
     shrinks: bool = True,
+    deadline: float = math.inf,
 ) -> FuzzFinding | None:
     """Return a finding with the smallest program that brings a server down; None if no suspect does.
 
@@ -42,12 +44,13 @@ def find_culprit(
         breakdown_of: runs one program alone on healthy servers, and returns the breakdown if it is the sought one.
         must_stop: whether to return at once with the smallest program so far.
         shrinks: whether to look for a smaller program than the suspect.
+        deadline: when shrinking must end, on the monotonic clock. The suspects are still tried, and a hang repeated.
     """
-    deadline = time.monotonic() + SHRINK_S
+    until = time.monotonic() + SHRINK_S
     caused: dict[Program, Breakdown] = {}
 
     def is_over() -> bool:
-        return must_stop() or time.monotonic() > deadline
+        return must_stop() or time.monotonic() > until
 
     @functools.cache
     def fails(program: Program) -> bool:
@@ -59,11 +62,13 @@ def find_culprit(
     if program is None:
         return None
     breakdown = caused[program]
+    until = min(until, deadline)
     if shrinks:
         guesses = shortcuts(breakdown.trace) if breakdown.trace else ()
         program = shrink(next(filter(fails, guesses), program), fails)[-1]
     is_cut = is_over()
-    again = [bool(breakdown_of(program)) for _ in range(REPETITIONS) if not must_stop()]
+    repetitions = 0 if breakdown.crash and time.monotonic() > deadline else REPETITIONS
+    again = [bool(breakdown_of(program)) for _ in range(repetitions) if not must_stop()]
     if not breakdown.crash and sum(again) < REPETITIONS:
         return None
     return breakdown_finding(program, caused.get(program, breakdown), sum(again), len(again), is_cut=is_cut)
@@ -105,7 +110,13 @@ class CrashTrials:
         self.failure = ""
 
     async def seek(
-        self, suspects: Sequence[Program], say: Callable[[str], None], must_stop: Callable[[], bool], *, shrinks: bool
+        self,
+        suspects: Sequence[Program],
+        say: Callable[[str], None],
+        must_stop: Callable[[], bool],
+        *,
+        shrinks: bool,
+        deadline: float,
     ) -> FuzzFinding | None:
         """Return what ``find_culprit`` finds on new clusters, and remove the last of them."""
         loop, effect = asyncio.get_running_loop(), "crashes a server" if self._sought.crash else "makes a store hang"
@@ -115,9 +126,12 @@ class CrashTrials:
                 say(f"a program of {count(len(program.steps), 'step')} {effect}")
             return breakdown
 
+        def is_stopped() -> bool:
+            return must_stop() or bool(self.failure)
+
         try:
             return await asyncio.to_thread(
-                find_culprit, suspects, breakdown_of, lambda: must_stop() or bool(self.failure), shrinks=shrinks
+                find_culprit, suspects, breakdown_of, is_stopped, shrinks=shrinks, deadline=deadline
             )
         finally:
             await self.close()

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from quorumquake.checkers.store.programs import CRASH
+from quorumquake.checkers.store.programs import CRASH, STUCK
 from quorumquake.harness.campaigns.fuzz.watched import describe_exit
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
@@ -24,12 +25,14 @@ class ShrinkPolicy:
         only_new: whether the verdict accepts the shipped findings that a trace proves.
         ignores_library: whether the verdict ignores the wrong answers of client-go.
         is_round: whether the programs are a round of ``explore``, whose other rounds wait.
+        deadline: when that search must end, on the monotonic clock.
     """
 
     known: Sequence[KnownAnomaly] = ()
     only_new: bool = False
     ignores_library: bool = False
     is_round: bool = False
+    deadline: float = math.inf
 
     def excuses(self, failure: FuzzFinding) -> bool:
         """Return whether the verdict ignores or accepts a failure, whatever its program would shrink to."""
@@ -52,6 +55,10 @@ class ShrinkPolicy:
         may_be_proved = self.only_new and failure.recognised is not None
         may_be_listed = any(each.anomaly in (failure.anomaly, failure.violation.rule) for each in self._in_force())
         return self.is_round and not may_be_proved and not may_be_listed
+
+    def deadline_for_breakdowns(self) -> float:
+        """Return when shrinking a crash or a hang must end. It goes on if a shorter program could be accepted."""
+        return math.inf if any(each.anomaly in (CRASH, STUCK) for each in self._in_force()) else self.deadline
 
     def _in_force(self) -> list[KnownAnomaly]:
         return [each for each in self.known if not each.expired]

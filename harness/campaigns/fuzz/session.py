@@ -233,7 +233,10 @@ class FuzzSession:
         say(f"{breakdown.describe()}; looking for the program on new clusters")
         found_s = round(time.monotonic() - self._search.began, 1)
         trials, suspects, what = self._trials(breakdown), self._watched.suspects, "crash" if breakdown.crash else "hang"
-        if finding := await trials.seek(suspects, self._say_progress, lambda: self._stop.requested, shrinks=shrinks):
+        deadline = self._policy.deadline_for_breakdowns()
+        if finding := await trials.seek(
+            suspects, self._say_progress, lambda: self._stop.requested, shrinks=shrinks, deadline=deadline
+        ):
             finding.found_s = found_s
             await self._add_breakdown(finding)
         if trials.failure:

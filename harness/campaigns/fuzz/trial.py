@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,17 +34,20 @@ class ProgramTrial(Trial):
         accepted: the entries of ``--known``, whose file another machine may lack.
         will_move: whether the trial is a round of ``explore``, which moves the folder. The files then name each other
             by relative paths, and the trial keeps near its time limit.
+        left_s: the time until that search must end.
     """
 
     file: Path | None
     options: Mapping[str, Any]
     accepted: Sequence[KnownAnomaly] = ()
     will_move: bool = False
+    left_s: float = math.inf
 
     def carry_out(self) -> RunOutcome:
         """Start the cluster, run the programs, and write their folder."""
+        deadline = time.monotonic() + self.left_s
         try:
-            result = run_fuzz(self.file, self.options, self.accepted, is_round=self.will_move)
+            result = run_fuzz(self.file, self.options, self.accepted, is_round=self.will_move, deadline=deadline)
         except MissingCallError as error:  # the user did not choose the program
             raise EnvironmentFailure(str(error)) from None
         outcome = outcome_of_programs(result)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import traceback
 from collections.abc import Mapping
 from pathlib import Path
@@ -27,6 +28,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
         scratch: the folder below which the round records; None: the machine's folder for temporary files.
         earlier_groups: the ``anomaly_groups`` of the rounds that have ended.
         version: the version that TiKV reports; empty if the version is not known.
+        left_s: the time until the search must end.
     """
 
     number: int
@@ -37,6 +39,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
     scratch: str | None = None
     earlier_groups: frozenset[Key] = frozenset()
     version: str = ""
+    left_s: float = math.inf
 
     def without_rules(self) -> RoundOrder:
         """Return the order without the options of the rules, which need a record of the messages between the stores."""

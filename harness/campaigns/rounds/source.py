@@ -94,7 +94,7 @@ class Rounds(Source[RoundResult]):
         scratch = None if worker.address else str(self._folder)
         groups = anomaly_groups(tally.rounds)
         order = RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, groups, self._version)
-        order = replace(order, length_s=sort.length_s(order))
+        order = replace(order, length_s=sort.length_s(order), left_s=left_s)
         self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
         self._drawn += 1
         where = f" on {worker.address}" if worker.address else ""

@@ -56,7 +56,7 @@ class Programs(Sort):
         """Carry out ``fuzz`` on a new cluster."""
         recipe = order.recipe
         options = self.options(order) | {"out": scratch}
-        outcome = ProgramTrial(None, options, order.accepted, will_move=True).carry_out()
+        outcome = ProgramTrial(None, options, order.accepted, will_move=True, left_s=order.left_s).carry_out()
         ended = Round(order.number, recipe, outcome.code, outcome.findings, outcome.took_s, known=outcome.known)
         ended.faults = outcome.faults
         ended.unverified = [name for name in recipe.nemeses if name not in names_of(outcome.faults)]

@@ -9,10 +9,14 @@ import pytest
 
 from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.cluster.tikv.clients.client_go.sender import Abandoned
-from quorumquake.harness.campaigns.fuzz import command, crashes, request_session, watched
+from quorumquake.harness.campaigns.fuzz import command, crashes, request_session, trial, watched
 from quorumquake.harness.campaigns.fuzz.requests import ahead, lanes
+from quorumquake.harness.campaigns.rounds.one_round import run_round
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.requests import UNANSWERED
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.lockstep import merge_searches
@@ -154,6 +158,21 @@ def test_only_new_accepts_the_lifetime_of_a_deleted_key_and_no_later_mistake(clu
     batch = [program_of(f"0 raw-delete a; 0 raw-get a ttl; {later}")]
     result = command.run_fuzz(None, {"requests": True, "concurrency": 1, "only-new": True})
     assert (result.exit_code, [each.match for each in result.findings]) == (code, [match])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("text", "listed", "repeated"), [(FATAL, "", 0), (HANGING, "", 2), (FATAL, "server-crash", 2)])
+def test_a_round_shrinks_no_breakdown_after_the_end_of_its_search(clusters, monkeypatch, text, listed, repeated):
+    order = RoundOrder(1, Recipe("single requests", 1, sort="single-requests"), 60, {"concurrency": 1}, left_s=0)
+    accepted = (KnownAnomaly(listed, "another panic", "https://example.org/1", "2099-01-01"),) if listed else ()
+    results, run_fuzz = [], command.run_fuzz
+    monkeypatch.setattr(trial, "run_fuzz", lambda *args, **more: results.append(run_fuzz(*args, **more)) or results[0])
+    monkeypatch.setattr(ahead.DrawsAhead, "draw", lambda *_: [program_of(text)])
+    monkeypatch.setattr(request_session.RequestSession, "_may_go_on", lambda _: False)
+    assert run_round(msgspec.structs.replace(order, accepted=accepted)).ended.code == ExitCode.ANOMALY
+    (finding,) = results[0].findings
+    assert (finding.trace.program == program_of(text), finding.partly_shrunk) == (not listed, not listed)
+    assert finding.repeated == repeated
 
 
 @pytest.mark.long
