@@ -69,7 +69,7 @@ def run_fuzz(
     """Repeat the program in ``file``, or search without a file, with the ``typed`` options; write the result's folder.
 
     ``accepted`` stands in for the entries of ``--known`` on a machine that lacks the file. A round of ``explore``
-    spends less time on shrinking, and none after the ``deadline`` of its search, on the monotonic clock.
+    spends less time on shrinking. ``deadline`` is the end of its search on the monotonic clock; see ``ShrinkPolicy``.
 
     Raises:
         UsageError: the cluster is no real TiKV, or the file is no finding, or has a call that the cluster lacks.
