@@ -24,7 +24,8 @@ _CONTEXT_REGION: Final = re.compile(r"\bregion_id=>(\d+)")  # releases up to 8.5
 _LOGGED_REGION: Final = re.compile(r'\bregion_id(?:=|":"?)(\d+)')
 
 _NO_READ_INDEX: Final = '"assertion failed: read.read_index.is_some()"'
-_OF_PEERS: Final = "components/raftstore/src/store/peer.rs"
+# The compilers of most releases give the file of a generic function an absolute path, so only a path's end counts.
+_OF_PEERS: Final = re.compile(r"(?:^|/)components/raftstore/src/store/peer\.rs$")
 _NO_SNAPSHOT: Final = re.compile(r"unexpected error: .{,200}failed to get snapshot after 5 times.{,60}region_id: (\d+)")
 _OF_RAFT: Final = re.compile(r"raft[^/]*/(?:[0-9a-f]+/)?src/raft\.rs$")
 _FAILED_SNAPSHOT: Final = "failed to generate snap"
@@ -55,7 +56,7 @@ def lost_read_index(anomaly: Anomaly, record: RunRecord) -> bool:
     The bug needs a second read in that region. If the panic names no region, such a pair must identify one.
     """
     panic = _panic_of(anomaly)
-    if panic is None or panic.file != _OF_PEERS or _NO_READ_INDEX not in anomaly.explanation or not record.trace:
+    if not (panic and _OF_PEERS.search(panic.file) and _NO_READ_INDEX in anomaly.explanation and record.trace):
         return False
     addresses = record.addresses.get(panic.node, ())
     recent = record.trace.between(panic.time - _LONGEST_READ, panic.time)

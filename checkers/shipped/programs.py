@@ -31,9 +31,11 @@ from quorumquake.harness.core.steps import (
 )
 
 _PANIC: Final = "txn record found but not expected"
-# ``rollback_lock`` has found a prewrite's lock beside the commit record. The line in the file differs between releases.
+# ``rollback_lock`` has found a prewrite's lock beside the commit record. The file's line and the path's beginning
+# differ between builds.
 _PANIC_OF_ROLLBACK: Final = re.compile(
-    rf"{_PANIC}: Write .* lock_type: (?:Put|Delete|Lock),.*location\W+src/storage/txn/actions/check_txn_status\.rs:"
+    rf"{_PANIC}: Write .* lock_type: (?:Put|Delete|Lock),"
+    r'.*location\W+(?:[^]"]*/)?src/storage/txn/actions/check_txn_status\.rs:'
 )
 _RETRIES: Final = 3  # so many equal requests are a loop
 _QUIET: Final = 20  # after so many requests without a question about the status, client-go takes it from its cache

@@ -133,6 +133,7 @@ def steps_of_panic(*numbers):
         (PANICS, RECORDS.panic, "matches"),
         (PANICS, Violation(CRASH, (), f"A server crashed: {RECORDS.panic}."), "matches"),
         (PANICS, RECORDS.panic.replace(".rs:314", ".rs:299"), "matches"),
+        (PANICS, RECORDS.panic.replace("location=src/", "location=/workspace/source/tikv/src/"), "matches"),
         (PANICS, RECORDS.panic.replace("txn/actions/check_txn_status", "mvcc/reader/mod"), "resembles"),
         (PANICS, RECORDS.panic.replace("lock_type: Put", "lock_type: Pessimistic"), "resembles"),
         (PANICS, RECORDS.panic.replace("txn record found", "index out of bounds"), None),
@@ -141,7 +142,7 @@ def steps_of_panic(*numbers):
         (steps_of_panic(1, 2, 3, 4, 6, 5, 7, 8), RECORDS.panic, "resembles"),  # the prewrite comes first
         (Program((Step(1, "fair-lock", "b", "undone"), *PANICS.steps[1:]), (1,)), RECORDS.panic, "resembles"),
     ],
-    ids=range(10),
+    ids=range(11),
 )
 def test_a_panic_matches_by_its_place_and_its_steps(program, text, relation):
     found = recognise_program(program, (), text, ["8.5.4"])

@@ -87,8 +87,9 @@ def crashed(folder, line, version="8.5.4"):
         (OF_MASTER, [read(answer=None)]),
         (OF_MASTER, [read(-9, -4, TIMED_OUT), read(-2, -1.9, "", "", region=5)]),
         (OF_RELEASE, [read(), SNAPSHOT_READ]),
+        (OF_RELEASE.replace("=components/", "=/workspace/source/tikv/components/"), [read(), SNAPSHOT_READ]),
     ],
-    ids=["master", "killed client", "client gave up", "release"],
+    ids=["master", "killed client", "client gave up", "release", "absolute path"],
 )
 def test_a_panic_over_a_follower_read_at_read_committed_is_accepted(folder, line, requests):
     write_trace(folder, requests)
@@ -110,6 +111,7 @@ NO_PROOFS = {
     "afterwards": (OF_MASTER, [read(0.1, 0.2)]),
     "previous process": (OF_MASTER, [read(-8, -7), read(-2, -1.9, "", "", region=5)]),
     "another file": (OF_MASTER.replace("store/peer.rs", "store/read_queue.rs"), [read()]),
+    "a longer name": (OF_MASTER.replace("=components/", "=/tikv/other-components/"), [read()]),
     "no region, and one read": (OF_RELEASE, [read()]),
     "no region, and no pair": (OF_RELEASE, [read(), replace(SNAPSHOT_READ, region=5)]),
 }
