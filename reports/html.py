@@ -22,7 +22,7 @@ from quorumquake.checkers.models import is_model
 from quorumquake.checkers.run.outline import LongHistory, compared_reads
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
-from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.text import count, duration, either, instant, length, listed, period, printable
 from quorumquake.harness.core.verdict import Results, code_of
@@ -183,7 +183,7 @@ def render_report(
         explorer=explorer,
         script_hash=explorer.script_hash,
         story=story,
-        **_timeline(history, evidence[0].ops if evidence else [], seen),
+        **_timeline(history, results, evidence[0].ops if evidence else [], seen),
         faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
         logs_left_out=windows.full,
         reads=reads_section(compared_reads(history, spec.get("zones"), results), spec),
@@ -223,9 +223,10 @@ def _render_long_run(
     )
 
 
-def _timeline(history: History, involved: Sequence[OpView], seen: Overview) -> dict[str, Any]:
+def _timeline(history: History, results: Results, involved: Sequence[OpView], seen: Overview) -> dict[str, Any]:
     """Return the template's ``window`` and ``timeline``. ``involved`` are the operations of the first anomaly."""
-    window = window_around(history, involved, seen.longest_outage)
+    anomaly = wording.leading_anomaly(results) if results.anomalies() else None
+    window = window_around(history, involved, seen.longest_outage, anomaly)
     return {"window": window, "timeline": draw_timeline(history, window, involved, seen.causes) if window else ""}
 
 
@@ -319,7 +320,8 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview, *, story_l
         notes += [("Client library:", note) for note in of_client if note and note != NOT_READ_BACK]
     notes += [("Warning.", warning) for entry in entries_of([results.known]) if (warning := entry.warning())]
     if results.failure:
-        notes.append(("The run ended with an error:", results.failure))
+        heading = "Stopped early:" if results.failure.startswith(EARLY_STOPS) else "The run ended with an error:"
+        notes.append((heading, results.failure))
     if results.interrupted:
         notes.append(("Interrupted.", "The verdict is about what was recorded until then."))
     return notes

@@ -24,6 +24,7 @@ from quorumquake.reports.operations import OpView
 AROUND_NS: Final = SECOND  # before and after a moment
 LINES: Final = 20  # of one node, around one moment
 _TEXT: Final = 320  # characters of a line
+SEARCHED_TEXT: Final = 2 * _TEXT  # characters of a line that a search has found
 _NODES: Final = 40
 _SIDE: Final = 256 << 10  # bytes that are read before and after a moment
 _JUNK: Final = 256 << 10  # bytes without any time, after which a file does not count as a log
@@ -92,8 +93,11 @@ class NodeLogs:
                 found.append(NodeLines(node, safe, more))
         return found
 
-    def search(self, words: Collection[str], until: int) -> list[NodeLines]:
-        """Return each node's last lines that have one of the words, up to a time in ns since the start of the run."""
+    def search(self, words: Collection[str], until: int, length: int = SEARCHED_TEXT) -> list[NodeLines]:
+        """Return each node's last lines that have one of the words, up to a time in ns since the start of the run.
+
+        The lines are cut to ``length`` characters.
+        """
         found: list[NodeLines] = []
         for node, path in self._files.items():
             try:
@@ -104,7 +108,7 @@ class NodeLogs:
             except (OSError, _NoLogError):
                 continue
             timed = [(time, text) for time, text in map(_split, _lines_with(content, words)) if time is not None]
-            lines = [LogLine(time - self._epoch_ns, printable(text.rstrip(), 2 * _TEXT)) for time, text in timed]
+            lines = [LogLine(time - self._epoch_ns, printable(text.rstrip(), length)) for time, text in timed]
             found.append(NodeLines(node, lines, more=start > 0))
         return found
 

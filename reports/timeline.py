@@ -14,8 +14,9 @@ from markupsafe import Markup, escape
 
 from quorumquake.checkers.run.stats import Outage
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.text import count, period, printable
+from quorumquake.harness.core.text import count, instant, period, printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, TYPES
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.history import History
@@ -28,13 +29,17 @@ _LANES, _BARS = 20, 900  # that are drawn at most
 
 
 class TimelineWindow(msgspec.Struct, frozen=True):
-    """The part of a history that is drawn. ``times`` has the time of each entry in ns; unless ``timed``, its place."""
+    """The part of a history that is drawn. ``times`` has the time of each entry in ns; unless ``timed``, its place.
+
+    ``marked`` has the name, the start and the end of an anomaly without operations, which gets a lane of its own.
+    """
 
     times: Longs
     timed: bool
     begin: int
     end: int
     title: str
+    marked: tuple[str, int, int] | None = None
 
 
 class _Bar(msgspec.Struct, frozen=True):
@@ -47,8 +52,10 @@ class _Bar(msgspec.Struct, frozen=True):
     type: int
 
 
-def window_around(history: History, ops: Sequence[OpView], outage: Outage | None) -> TimelineWindow | None:
-    """Return the time window around an anomaly's ``ops``, or else around ``outage``; None if neither can be shown."""
+def window_around(
+    history: History, ops: Sequence[OpView], outage: Outage | None, anomaly: Anomaly | None
+) -> TimelineWindow | None:
+    """Return the time window around the anomaly's ``ops``, its own times, or else ``outage``; None if there is none."""
     timed = bool(history.n and history.time[-1])
     times = history.time if timed else np.arange(history.n)
     if ops:
@@ -58,6 +65,11 @@ def window_around(history: History, ops: Sequence[OpView], outage: Outage | None
         first = int(around.min())
         last = int(around.max())
         title = "Around the anomaly"
+    elif timed and anomaly and anomaly.start_ns is not None and anomaly.end_ns is not None:
+        first, last = sorted((max(anomaly.start_ns, 0), max(anomaly.end_ns, 0)))
+        margin = max((last - first) // 6, SECOND)
+        marked = (anomaly.name, first, last)  # probes go on after the last operation, so the history sets no limit
+        return TimelineWindow(times, timed, max(first - margin, 0), last + margin, "Around the anomaly", marked)
     elif outage is not None and timed:
         first = outage.begin
         last = outage.end
@@ -132,6 +144,9 @@ def _draw_lanes(
     """
     y = _TOP
     parts: list[Markup] = []
+    if window.marked:
+        y += _LANE_NAMED
+        parts += _draw_anomaly(*window.marked, y - _LANE / 2, window)
     for process in lanes:
         own = sorted((bar for bar in bars if bar.process == process), key=lambda bar: bar.begin)
         named = [bar for bar in own if bar.position in labels]
@@ -146,6 +161,16 @@ def _draw_lanes(
             parts.append(_text(labels[bar.position], x, middle - 11, "label"))
             free = x + 12 + 8 * len(labels[bar.position])
     return parts, y + 4
+
+
+def _draw_anomaly(name: str, begin: int, end: int, middle: float, window: TimelineWindow) -> list[Markup]:
+    x, width = _x(begin, window), max(_x(end, window) - _x(begin, window), 3.0)
+    when = period(begin, end) if end > begin else instant(end)
+    return [
+        _text("anomaly", _LEFT - 12, middle + 4, "axis", "end"),
+        _tag("rect", x=x, y=middle - 6.5, width=width, height=13, rx=2, class_="label"),
+        _text(f"{name}, {when}", x, middle - 11, "label"),
+    ]
 
 
 def _draw_bar(bar: _Bar, middle: float, window: TimelineWindow, *, involved: bool) -> Markup:

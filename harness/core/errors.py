@@ -12,6 +12,7 @@ _LINE_END = 1_000  # characters that stay at each end of a long line in a messag
 ENDED_EARLY = "the run ended before its time limit"  # begins a run's failure if the disk or the memory ran low
 NOT_UNDONE = "these faults could not be undone"  # begins a run's failure on a cluster that is removed afterwards
 GAVE_UP = "the run gave up its final reads"  # begins a run's failure; see ``harness.features.give_up``
+EARLY_STOPS = (ENDED_EARLY, GAVE_UP)  # the harness chose to stop, so reports do not call these failures errors
 
 
 class ExitCode(IntEnum):

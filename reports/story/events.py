@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from enum import Enum
 from typing import Final, NamedTuple
 
-from quorumquake.reports.node_logs import NodeLogs
+from quorumquake.reports.node_logs import SEARCHED_TEXT, NodeLogs
 from quorumquake.reports.story.model import Step, StoryLine
 
 _REGION: Final = re.compile(r"\[region_id=(\d+)\]")
@@ -50,9 +50,11 @@ class RegionEvent(NamedTuple):
         return Step(self.time, self.node, self.change.value, where, is_central=is_central, is_from_log=True)
 
 
-def lines_naming(logs: NodeLogs | None, words: Collection[str], until: int) -> list[StoryLine]:
+def lines_naming(
+    logs: NodeLogs | None, words: Collection[str], until: int, length: int = SEARCHED_TEXT
+) -> list[StoryLine]:
     """Return the last lines of all servers up to a time that have one of the words, in the order of time."""
-    nodes = logs.search(words, until) if logs and words else []
+    nodes = logs.search(words, until, length) if logs and words else []
     lines = [StoryLine(line.time, each.node, line.text) for each in nodes for line in each.lines]
     return sorted(lines, key=lambda line: line.time)
 

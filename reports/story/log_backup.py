@@ -11,8 +11,10 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.story.events import lines_naming
 from quorumquake.reports.story.model import Step, Story
+from quorumquake.reports.story.repeats import add_repeats, warning_repeats
 
-OF_LOG_BACKUP: Final = ("log-backup-", "stalled-checkpoint")  # begin the names of its anomalies
+_STALLED: Final = "stalled-checkpoint"
+OF_LOG_BACKUP: Final = ("log-backup-", _STALLED)  # begin the names of its anomalies
 _BEFORE_NS: Final = 25 * SECOND  # two flushes
 _LINES: Final = 40
 _CENTRAL: Final = 8
@@ -39,3 +41,5 @@ def add_flushes(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
         for message, words in _EVENTS.items()
         if message in line.text
     ]
+    if anomaly.name == _STALLED:
+        add_repeats(story, warning_repeats(logs, anomaly, about="backup|flush|checkpoint"))

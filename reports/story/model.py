@@ -113,7 +113,7 @@ class Crash(msgspec.Struct, frozen=True):
 class Story(msgspec.Struct):
     """The leading anomaly of a run, with the evidence. It never changes a verdict.
 
-    Only ``logs`` and ``crash`` quote the servers' logs. No other field has the bounds of a region.
+    Only ``logs`` and ``crash`` have whole lines of the servers' logs. No other field has the bounds of a region.
 
     Attributes:
         anomaly: its position in ``Results.anomalies()``.
