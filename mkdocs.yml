@@ -54,6 +54,7 @@ nav:
   - Tutorial: tutorial.md
   - Begin:
       - how-to/install.md
+      - how-to/closed-network.md
       - how-to/invalid-run.md
       - how-to/kept-data.md
       - how-to/report-a-bug.md

@@ -44,7 +44,7 @@ class RestoredCluster(DockerCluster):
         EnvironmentFailure: no engine answers.
     """
 
-    image_advice = "the data needs the images of its run, so build or load this one"
+    image_advice = "build it again, because the data needs the images of its run"
 
     def __init__(self, name: str, kept: KeptData, folder: Path, debug_info: str | None = None) -> None:
         layout = _layout(name, kept, debug_info)

@@ -1,4 +1,7 @@
-"""``doctor``: examines what works on this machine, and says what to do about the rest."""
+"""``doctor``: examines what works on this machine, and says what to do about the rest.
+
+It asks no registry and no Go proxy, so it is as quick in a closed network as elsewhere.
+"""
 
 from __future__ import annotations
 
@@ -7,15 +10,17 @@ import functools
 import importlib.util
 import os
 import platform
+import shlex
 import shutil
-import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from quorumquake.cluster.sql.connection import DRIVERS
+from quorumquake.harness.cli.diagnosis import Diagnosis
+from quorumquake.harness.cli.doctor_clients import CLIENTS
 from quorumquake.harness.config.option_table import PD
 from quorumquake.harness.config.options import ACCESS, SERVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
@@ -26,8 +31,6 @@ from quorumquake.reports.console import as_json, show
 if TYPE_CHECKING:
     from quorumquake.cluster.api import Capability
     from quorumquake.cluster.hosts.docker.engine import Engine
-
-State = Literal["ok", "missing", "wrong"]
 
 _REQUIRED: Final = (  # click and msgspec are imported by now
     "docker",
@@ -49,20 +52,6 @@ _ENOUGH_FOR_DOCKER: Final = 2_000_000_000
 _PUBLISHED_DEBUG_INFO: Final = 1_900_000_000  # in each store of pingcap/tikv:v8.5.8, by a public measurement
 _MECHANISM_PREFIX: Final = "fault: "  # marks the diagnosis of a way to inject faults, which only JSON shows
 _POSSIBLE: Final = "can be injected into a cluster in Docker"
-
-
-class Diagnosis(msgspec.Struct, frozen=True):
-    """The result of one examination.
-
-    Attributes:
-        subject: what was examined.
-        state: ``ok``, ``missing`` (a part of quorumquake does not work) or ``wrong`` (nothing works).
-        text: what was found, and what to do.
-    """
-
-    subject: str
-    state: State
-    text: str
 
 
 def doctor(typed: dict[str, Any]) -> ExitCode:
@@ -89,9 +78,8 @@ def _examine_hosts(path: Path) -> list[Diagnosis]:
 def examine(typed: Mapping[str, Any] | None = None) -> list[Diagnosis]:
     """Examine Python, libraries, clients, Docker, Chromium and the current folder. An error becomes a diagnosis."""
     findings: list[Diagnosis] = []
-    clients = (_client_go, _client_rust, _tikv_client, _sql)
     docker = functools.update_wrapper(functools.partial(_docker, typed or {}), _docker)
-    for examination in (_python, _libraries, *clients, docker, _chromium, _current_folder):
+    for examination in (_python, _libraries, *CLIENTS, _sql, docker, _chromium, _current_folder):
         try:
             findings.extend(examination())
         except Exception as error:  # noqa: BLE001 (the other examinations still run)
@@ -122,47 +110,6 @@ def _libraries() -> Iterator[Diagnosis]:
         yield Diagnosis("libraries", "ok", "the simulated cluster can be used")
 
 
-def _tikv_client() -> Iterator[Diagnosis]:
-    from quorumquake.cluster.tikv.clients.tikv_client import PINNED, client_version  # noqa: PLC0415
-
-    version = client_version()
-    remedy = install_hint(f"tikv-client=={PINNED}")
-    if version == PINNED:
-        yield Diagnosis("tikv-client", "ok", f"{version}: --client tikv-client can be used, without TLS and keyspaces")
-    elif version:
-        yield Diagnosis("tikv-client", "missing", f"{version} is not supported; {remedy}")
-    elif sys.version_info[:2] == (3, 11) and platform.machine() in ("x86_64", "AMD64"):
-        yield Diagnosis("tikv-client", "missing", f"not installed; for --client tikv-client, {remedy}")
-    else:
-        yield Diagnosis("tikv-client", "missing", "not available for this Python: it needs CPython 3.11 on x86_64")
-
-
-def _client_go() -> Iterator[Diagnosis]:
-    from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415
-
-    version = build.client_version()
-    if build.is_built():
-        yield Diagnosis("client-go", "ok", f"{version}: --cluster docker and --cluster pd://HOST:PORT can be used")
-        return
-    try:
-        go = build.find_go()
-    except EnvironmentFailure as failure:
-        yield Diagnosis("client-go", "missing", str(failure))
-    else:
-        yield Diagnosis("client-go", "ok", f"{version}: {go} will build it for the first run on a real cluster")
-
-
-def _client_rust() -> Iterator[Diagnosis]:
-    from quorumquake.cluster.tikv.clients.client_rust import build  # noqa: PLC0415
-
-    try:
-        how = "" if build.is_built() else f"; {build.find_cargo()} will build it for the first run"
-    except EnvironmentFailure as failure:
-        yield Diagnosis("client-rust", "missing", str(failure))
-    else:
-        yield Diagnosis("client-rust", "ok", f"{build.client_version()}: --client client-rust can be used{how}")
-
-
 def _sql() -> Iterator[Diagnosis]:
     if absent := [name for name in DRIVERS.values() if importlib.util.find_spec(name) is None]:
         yield Diagnosis("sql", "missing", f"not installed: {', '.join(absent)}; {install_hint(extra='sql')}")
@@ -171,17 +118,20 @@ def _sql() -> Iterator[Diagnosis]:
 
 
 def _docker(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
-    """Yield diagnoses of the Docker engine, of its disk and memory, and of the faults that can be injected there."""
+    """Yield diagnoses of the Docker engine, of its images, disk and memory, and of the faults that it allows."""
     from quorumquake.cluster.hosts.docker import engine, helper, locality, remote  # noqa: PLC0415
 
+    found: list[Diagnosis] = []
     try:
         with contextlib.closing(engine.Engine()) as docker:
             is_local = locality.shares_machine(docker)
+            found += _images(docker, typed, is_local=is_local)
             faults = helper.local_capabilities() if is_local else remote.remote_capabilities(docker)
             disk = _docker_disk(docker, is_local=is_local)
             memory = _docker_memory(docker, typed, is_local=is_local)
     except remote.NoHelpers as failure:
         yield Diagnosis("docker", "missing", f"the engine is remote, so it needs helper containers, but {failure}")
+        yield from found
         return
     except EnvironmentFailure as failure:
         yield Diagnosis("docker", "missing", str(failure))
@@ -189,12 +139,45 @@ def _docker(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
     else:
         how = "" if is_local else " through a tunnel, with client-go; it shares no network with this machine"
         yield Diagnosis("docker", "ok", f"engine {docker.version}: --cluster docker can be used{how}")
+        yield from found
         yield disk
         yield memory
     for names, capability in faults:
         text = _POSSIBLE if capability.available else capability.reason
         yield Diagnosis(_MECHANISM_PREFIX + names, "ok" if capability.available else "missing", text)
     yield from _nemeses(dict(faults))
+
+
+def _image_of(option: str, typed: Mapping[str, Any]) -> tuple[str, str]:
+    """Return the name and the tag of the image that a run would take for ``pd-image`` or ``kv-image``."""
+    return typed.get(option, SERVERS[option].default), typed.get("version", SERVERS["version"].default)
+
+
+def _images(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Iterator[Diagnosis]:
+    """Yield for each image that a run needs whether the engine has it."""
+    from quorumquake.cluster.hosts.docker import images  # noqa: PLC0415
+
+    pull = "a run will pull it; without a registry, add it with `docker load`"
+    needed = [
+        ("image of PD", ":".join(_image_of("pd-image", typed)), pull),
+        ("image of TiKV", ":".join(_image_of("kv-image", typed)), pull),
+    ]
+    helper = images.helper_image()
+    if os.environ.get(images.VARIABLE):
+        needed.append(("helper image", helper, pull))
+    elif not is_local:
+        command = f"docker build --tag {helper} - < {shlex.quote(str(images.DOCKERFILE))}"
+        remedy = f"a run will build it, as `{command}` does; without a registry, set {images.VARIABLE} to a loaded one"
+        needed.append(("helper image", helper, remedy))
+    for subject, image, remedy in needed:
+        architecture = images.architecture_of(engine, image)
+        if architecture is None:
+            yield Diagnosis(subject, "missing", f"the engine lacks {image} so far: {remedy}")
+        elif architecture and architecture != engine.architecture:
+            advice = f"unless it emulates that, replace the image with one for linux/{engine.architecture}"
+            yield Diagnosis(subject, "missing", f"{image} is for {architecture}, but the engine is not: {advice}")
+        else:
+            yield Diagnosis(subject, "ok", image)
 
 
 def _docker_disk(engine: Engine, *, is_local: bool) -> Diagnosis:
@@ -225,7 +208,7 @@ def _docker_memory(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) 
     from quorumquake.cluster.tikv.layout import PROGRAMS  # noqa: PLC0415
 
     subject = "docker's memory"
-    name, tag = (typed.get(option, SERVERS[option].default) for option in ("kv-image", "version"))
+    name, tag = _image_of("kv-image", typed)
     image = f"{name}:{tag}"
     unknown = ""
     try:

@@ -494,12 +494,12 @@ def new_examples() -> ExitCode:
 
 
 @cli.command()
-@takes(_DOCTOR_CLUSTER, ACCESS, HOSTS, {name: SERVERS[name] for name in ("version", "kv-image")}, OUTPUT)
+@takes(_DOCTOR_CLUSTER, ACCESS, HOSTS, {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}, OUTPUT)
 def doctor(**options: Any) -> ExitCode:
     """Examine what works on this machine.
 
     With --cluster it also connects to that cluster, and reads one key. With --hosts it examines those nodes instead of
-    this machine. --kv-image and --version name the image whose need of memory it counts.
+    this machine. --version, --pd-image and --kv-image name the images that it looks for. It downloads nothing.
     """
     return load("cli.doctor").doctor(**options)
 

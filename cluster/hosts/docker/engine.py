@@ -43,6 +43,7 @@ class Engine:
     Attributes:
         api: the low-level client of the Docker SDK. Its functions block, so run them by ``call``.
         kernel: the release of the kernel on which it runs.
+        architecture: its processor, as images name it: ``amd64``.
 
     Raises:
         EnvironmentFailure: no engine answers, or this user may not use it.
@@ -56,6 +57,7 @@ class Engine:
             raise EnvironmentFailure(_no_engine(error)) from None
         self.version = str(about.get("Version", ""))
         self.kernel = str(about.get("KernelVersion", ""))
+        self.architecture = str(about.get("Arch", ""))
         without_proxy: Any = partial(self.api.create_container, use_config_proxy=False)
         self.api.create_container = without_proxy
 

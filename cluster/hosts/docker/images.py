@@ -56,13 +56,27 @@ async def ensure_images(engine: Engine, images: Sequence[str], advice: str) -> N
     """
     for image in images:
         if not await has_image(engine, image) and (reason := await _pull(engine, image)):
-            raise EnvironmentFailure(f"the image {image} is missing and cannot be pulled ({reason}): {advice}")
+            raise _not_pulled(image, reason, advice)
     await engine.call(ensure_pause_image, engine)
+
+
+def _not_pulled(image: str, reason: str, advice: str) -> EnvironmentFailure:
+    return EnvironmentFailure(
+        f"the image {image} is missing and cannot be pulled ({reason}): add it with `docker load`, or {advice}"
+    )
 
 
 async def has_image(engine: Engine, image: str) -> bool:
     """Return whether the engine has this image without a pull."""
     return await engine.call(_exists, engine, image)
+
+
+def architecture_of(engine: Engine, image: str) -> str | None:
+    """Return the processor that an image is for, such as ``amd64``; None if the engine lacks the image. Blocks."""
+    try:
+        return str(engine.call_blocking(engine.api.inspect_image, image).get("Architecture", ""))
+    except docker.errors.NotFound:
+        return None
 
 
 async def _pull(engine: Engine, image: str) -> str:
@@ -179,6 +193,11 @@ def _pause_program(machine: str) -> bytes:
     return header + segment + code
 
 
+def helper_image() -> str:
+    """Return the name of the image for helper containers, which an engine may lack."""
+    return os.environ.get(VARIABLE) or f"quorumquake/helper:{hashlib.sha256(DOCKERFILE.read_bytes()).hexdigest()[:12]}"
+
+
 def ensure_helper_image(engine: Engine) -> str:
     """Return the name of an image with bash, coreutils, curl, iproute2, iptables and python3. Blocks.
 
@@ -188,17 +207,16 @@ def ensure_helper_image(engine: Engine) -> str:
     Raises:
         EnvironmentFailure: it cannot be pulled or built.
     """
-    recipe = DOCKERFILE.read_bytes()
     own = os.environ.get(VARIABLE)
-    image = own or f"quorumquake/helper:{hashlib.sha256(recipe).hexdigest()[:12]}"
+    image = helper_image()
     if _exists(engine, image):
         return image
     sys.stderr.write(f"{'pulling' if own else 'building'} the image {image}, only this once ...\n")
-    reason = engine.call_blocking(_obtain, engine, image, None if own else recipe)
+    reason = engine.call_blocking(_obtain, engine, image, None if own else DOCKERFILE.read_bytes())
     if _exists(engine, image):
         return image
     if own:
-        raise EnvironmentFailure(f"the image {own} is missing and cannot be pulled ({reason}): correct {VARIABLE}")
+        raise _not_pulled(own, reason, f"correct {VARIABLE}")
     raise EnvironmentFailure(
         f"the engine cannot build the image for helper containers ({reason}): "
         f"build {DOCKERFILE} elsewhere, and set {VARIABLE} to that image"
@@ -206,11 +224,7 @@ def ensure_helper_image(engine: Engine) -> str:
 
 
 def _exists(engine: Engine, image: str) -> bool:
-    try:
-        engine.call_blocking(engine.api.inspect_image, image)
-    except docker.errors.NotFound:
-        return False
-    return True
+    return architecture_of(engine, image) is not None
 
 
 def _obtain(engine: Engine, image: str, recipe: bytes | None) -> str:

@@ -25,6 +25,7 @@ from quorumquake.cluster.hosts.docker.agent_container import AgentContainer
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, Engine, remove_container
 from quorumquake.cluster.hosts.docker.events import find_events
 from quorumquake.cluster.hosts.docker.host import DockerHost
+from quorumquake.cluster.hosts.docker.images import architecture_of, helper_image
 from quorumquake.cluster.hosts.docker.locality import NEEDS_THIS_MACHINE
 from quorumquake.cluster.hosts.docker.ownership import in_use, lock_name, lock_state
 from quorumquake.cluster.hosts.exits import ServerEvent
@@ -214,11 +215,13 @@ def possible_faults(engine: Engine, found: Mapping[str, Capability]) -> dict[str
 
 
 def remote_capabilities(engine: Engine) -> list[tuple[str, Capability]]:
-    """Which faults a remote engine supports, for ``quorumquake doctor``.
+    """Which faults a remote engine supports, for ``quorumquake doctor``. It neither pulls nor builds an image.
 
     Raises:
-        NoHelpers: no cluster can be used there.
+        NoHelpers: the engine lacks the image for helper containers, or they do not work there.
     """
+    if architecture_of(engine, helper_image()) is None:
+        raise NoHelpers("it lacks their image, so its faults, disk and memory are unknown")
     try:
         try_commands(engine, [["env"]])
     except EnvironmentFailure as failure:

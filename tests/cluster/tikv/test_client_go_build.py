@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import http.server
 import os
+import re
 import shutil
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
 
 from quorumquake.cluster.tikv.clients.client_go import build
+from quorumquake.harness.cli import doctor_clients
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system import go_program
 from tests.support.needs import need_go
@@ -132,3 +136,50 @@ def test_without_access_to_modules_the_reason_is_clear(tmp_path, monkeypatch):
         build.build_program()
     assert "\n" not in str(raised.value)
     assert not build.built_program(go_program.CLIENT).exists()
+
+
+class FailingProxy(http.server.BaseHTTPRequestHandler):
+    """A Go proxy that has no way out. A firewall that drops packets makes each such request take half a minute."""
+
+    def do_GET(self):
+        self.server.modules.add(self.path.partition("/@")[0])
+        self.send_error(503)
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def asked_modules(tmp_path, monkeypatch):
+    """Give Go an empty cache of modules and a failing proxy; return the modules that it is asked for."""
+    need_go()
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), FailingProxy) as server:
+        server.modules = set()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        monkeypatch.setenv("GOPROXY", f"http://127.0.0.1:{server.server_port}")
+        monkeypatch.setenv("GONOPROXY", "none")
+        monkeypatch.setenv("GOMODCACHE", str(tmp_path / "modules"))
+        yield server.modules
+        server.shutdown()
+
+
+@pytest.mark.long
+def test_a_build_gives_up_after_the_first_module_that_it_cannot_download(asked_modules):
+    with pytest.raises(EnvironmentFailure, match=r"modules cannot be downloaded .*503.*wheel"):
+        build.build_program()
+    assert len(asked_modules) == 1
+
+
+@pytest.mark.long
+def test_doctor_misses_the_modules_without_asking_the_proxy(asked_modules):
+    (found,) = doctor_clients._client_go()
+    assert (found.state, asked_modules) == ("missing", set())
+    assert "modules" in found.text
+
+
+@pytest.mark.parametrize("page", ["README.md", "docs/how-to/install.md"])
+def test_the_pages_name_the_go_that_the_driver_needs(page):
+    text = " ".join((Path(__file__).parents[3] / page).read_text().split())
+    named = re.findall(r"Go (\d[\d.]*) or newer", text)
+    assert named[:1] == [build.needed_go()]
+    assert set(named) <= {each.oldest_go for each in go_program.PROGRAMS}

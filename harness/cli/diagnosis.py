@@ -1,0 +1,23 @@
+"""One line of ``doctor``."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+State = Literal["ok", "missing", "wrong"]
+
+
+class Diagnosis(msgspec.Struct, frozen=True):
+    """The result of one examination.
+
+    Attributes:
+        subject: what was examined.
+        state: ``ok``, ``missing`` (a part of quorumquake does not work) or ``wrong`` (nothing works).
+        text: what was found, and what to do.
+    """
+
+    subject: str
+    state: State
+    text: str
