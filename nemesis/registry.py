@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 
 from quorumquake.cluster.api import ASPECTS, FAULT_ABILITIES, WHY_UNLISTED, Capability, Node
+from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.harness.config.fault_choice import MINUS
 from quorumquake.harness.config.option_types import NONE
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -183,10 +184,15 @@ def is_in(base: str, name: str) -> bool:
     return NEMESES[name].in_all or (base == DEEP and nemesis_row(name).in_deep)
 
 
-def expand(names: Iterable[str], capabilities: Capabilities, nodes: Sequence[Node] | None = None) -> tuple[str, ...]:
+def expand(
+    names: Iterable[str],
+    capabilities: Capabilities,
+    nodes: Sequence[Node] | None = None,
+    replicas: int = USUAL_REPLICAS,
+) -> tuple[str, ...]:
     """Replace ``all`` or ``deep`` by those of its nemeses that this cluster supports, and that no ``-NAME`` takes away.
 
-    Returns each name once, in the order of ``NEMESES``. See ``select`` for ``nodes``.
+    Returns each name once, in the order of ``NEMESES``. See ``why_unavailable`` for ``nodes`` and ``replicas``.
 
     Raises:
         UsageError: a name is wrong.
@@ -195,7 +201,7 @@ def expand(names: Iterable[str], capabilities: Capabilities, nodes: Sequence[Nod
     option = NemesisOption.of(names)
     requested = set(option.named)
     if option.base:
-        if not (available := _available(capabilities, nodes, option.base)):
+        if not (available := _available(capabilities, nodes, option.base, replicas)):
             reasons = dict.fromkeys(_why_unavailable(fault, capabilities, nodes) for fault in FAULTS.values())
             raise EnvironmentFailure(f"no fault is available here: {'; '.join(filter(None, reasons))}")
         requested |= available
@@ -234,24 +240,33 @@ def select(names: Sequence[str], capabilities: Capabilities, nodes: Sequence[Nod
     return Selection(tuple(kinds), aspects, skipped)
 
 
-def why_unavailable(name: str, capabilities: Capabilities, nodes: Sequence[Node] | None = None) -> str:
-    """Return why a cluster supports none of the faults of a nemesis; empty if it supports one."""
-    reasons = [_why_unavailable(fault, capabilities, nodes) for fault in NEMESES[name].faults]
+def why_unavailable(
+    name: str, capabilities: Capabilities, nodes: Sequence[Node] | None = None, replicas: int = USUAL_REPLICAS
+) -> str:
+    """Return why a cluster supports none of the faults of a nemesis; empty if it supports one.
+
+    With ``nodes``, a fault is also unsupported if it needs other roles, more nodes, or more ``replicas`` of a region.
+    """
+    reasons = [_why_unavailable(fault, capabilities, nodes, replicas) for fault in NEMESES[name].faults]
     return "; ".join(dict.fromkeys(reasons)) if all(reasons) else ""
 
 
-def _available(capabilities: Capabilities, nodes: Sequence[Node] | None, base: str = ALL) -> set[str]:
+def _available(
+    capabilities: Capabilities, nodes: Sequence[Node] | None, base: str = ALL, replicas: int = USUAL_REPLICAS
+) -> set[str]:
     """The names that a set stands for on this cluster."""
-    return {name for name in NEMESES if is_in(base, name) and not why_unavailable(name, capabilities, nodes)}
+    return {name for name in NEMESES if is_in(base, name) and not why_unavailable(name, capabilities, nodes, replicas)}
 
 
-def _why_unavailable(fault: Fault, capabilities: Capabilities, nodes: Sequence[Node] | None) -> str:
+def _why_unavailable(
+    fault: Fault, capabilities: Capabilities, nodes: Sequence[Node] | None, replicas: int = USUAL_REPLICAS
+) -> str:
     """The reason why the cluster does not support a fault; empty if it does."""
     reasons = [_why_missing(each, capabilities) for need in fault.needs for each in FAULT_ABILITIES.get(need, [need])]
     if all(alternatives := [_why_missing(need, capabilities) for need in fault.needs_one_of]):
         reasons += alternatives
     if nodes is not None:
-        reasons.append(fault.why_impossible(Topology.of(nodes, (), ())))
+        reasons.append(fault.why_impossible(msgspec.structs.replace(Topology.of(nodes, (), ()), replicas=replicas)))
     return next(filter(None, reasons), "")
 
 

@@ -9,6 +9,7 @@ from functools import partial
 import msgspec
 
 from quorumquake.cluster.api import RELAY_RAFT, Capability, Cluster
+from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.facilities import UserHosts, facilities_of
 from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.cluster.tikv.store_labels import why_not_replaced
@@ -74,12 +75,17 @@ def choose_faults(options: RunOptions, added: tuple[str, ...]) -> FaultChoice:
     if not option.base:
         return FaultChoice(expand(option.named, {}), asked)
     offer = offer_of(options, prepared_for=added)
-    usual = expand([ALL, *option.named], offer.capabilities, offer.nodes)
-    possible = [name for name in added if not why_unavailable(name, offer.capabilities, offer.nodes)]
+    replicas = _replicas(options)
+    usual = expand([ALL, *option.named], offer.capabilities, offer.nodes, replicas)
+    possible = [name for name in added if not why_unavailable(name, offer.capabilities, offer.nodes, replicas)]
     injected = option.take_away(expand([*usual, *possible], {}))
     own = usual if options.cluster_choice.own_real_servers else ()
     expendable = [name for name in (*own, *filter(_is_disruptive, possible)) if name not in option.named]
     return FaultChoice(injected, asked, tuple(name for name in expendable if name in injected), added=added)
+
+
+def _replicas(options: RunOptions) -> int:
+    return replicas_of(options.docker) if options.docker else USUAL_REPLICAS
 
 
 def _is_disruptive(name: str) -> bool:
@@ -118,7 +124,7 @@ def fit_faults(
     skipped = {what: reason for what, reason in selection.skipped.items() if what.split()[0] not in unwanted}
     for name in choice.wanted_additions:
         if name not in (*choice.injected, *choice.left_out):
-            skipped[name] = why_unavailable(name, capabilities, cluster.nodes)
+            skipped[name] = why_unavailable(name, capabilities, cluster.nodes, _replicas(options))
     choice = _within_time_limit(choice, options, settings)
     kinds = selection.kinds
     if choice.left_out or choice.removed:

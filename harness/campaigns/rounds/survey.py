@@ -11,6 +11,7 @@ import msgspec
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import ensure_images, has_image, run_once
+from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.cluster.tikv.releases import release_of
 from quorumquake.cluster.tikv.versions import version_of_tikv
 from quorumquake.cluster.tikv_in_docker import DockerCluster
@@ -66,11 +67,12 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
     of_backups = (StorageFault.kind,) if spec.backups else ()
     wanted = sample.given.get("nemesis", (*usual_nemeses(), *of_labels, *of_backups, *reserved_nemeses()))
     offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
+    replicas = replicas_of(spec.docker)
     if "nemesis" in sample.given:
         select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
-        nemeses = expand(wanted, offer.capabilities, offer.nodes)
+        nemeses = expand(wanted, offer.capabilities, offer.nodes, replicas)
     else:
-        reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes) for name in wanted}
+        reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes, replicas) for name in wanted}
         nemeses = tuple(name for name in wanted if not reasons[name])
         notes += [f"no round has {name}: {reason}" for name, reason in reasons.items() if reason]
     notes += describe_ruled_out(sample.given, {sort.name: sort.ruled_out_by for sort in SORTS})

@@ -76,6 +76,12 @@ def test_without_labels_no_zone_is_lost(given):
     assert any(note.startswith("no round has zone-loss") for note in found.notes)
 
 
+def test_with_two_replicas_no_round_has_raft_faults(given):
+    found = surveyed(given("topology.yaml", "max-replicas: 5", "max-replicas: 2"))
+    assert "raft" not in found.nemeses
+    assert "no round has raft: it needs three replicas" in found.notes
+
+
 def test_an_api_version_in_the_file_is_not_called_untested(given):
     options = given("topology.yaml", "raft-engine.dir: /nvme1/raft-engine", "storage.api-version: 2", version="master")
     tally = RoundsTally(1, None, options | {"only-new": True})

@@ -38,6 +38,18 @@ def required(spec):
     return {reason.split()[4] for reason in proofs.missing()}
 
 
+@pytest.mark.parametrize("options", [{"replicas": 2}, {"replicas": 1, "pd": 1, "kv": 3}, {"pd_config": "two.toml"}])
+def test_deep_leaves_out_raft_faults_with_too_few_replicas(options, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "two.toml").write_text("replication.max-replicas = 2")
+    plan = planned(**options)
+    assert not {fault.kind for fault in plan.schedule.faults} & set(NEMESES["raft"].kinds)
+    assert plan.selection.skipped["raft"] == "it needs three replicas"
+    assert plan_run(plan.spec).schedule == plan.schedule
+    with pytest.raises(UsageError, match="three replicas"):
+        planned("deep,raft", **options)
+
+
 @pytest.mark.parametrize("cluster", ["docker", "sim"])
 @pytest.mark.parametrize(("seed", "time_limit"), [(1, "45s"), (2, "3m"), (3, "7m")])
 def test_deep_plans_what_the_flag_plans(cluster, seed, time_limit):
