@@ -24,8 +24,10 @@ MASTER_KEY: Final = b"0123456789abcdef" * 4 + b"\n"
 
 _EMPTY: Final = ("", [], {})
 _QUIET_LEVELS: Final = ("warn", "warning", "error", "dpanic", "panic", "fatal", "critical")
-_ADDRESS: Final = re.compile(r"[a-zA-Z][\w+.-]*://.*|(?:(?!\d+:)[\w.-]+|\[[\da-fA-F:]+\]):\d+")  # not 03:00
+_HOST_PORT: Final = r"(?:(?!\d+:)[\w.-]+|\[[\da-fA-F:]+\]):\d+"  # not 03:00
+_ADDRESS: Final = re.compile(rf"[a-zA-Z][\w+.-]*://.*|(?:[^\s@]+@)?{_HOST_PORT}(?:/.*)?")
 _OUTSIDE: Final = "a test cluster must not contact an outside service"
+_OUR_NODES: Final = "the harness chooses the names, addresses and data folders of its nodes"
 
 # Takes a key, its value and all settings. Returns the value that the server gets; None removes the key.
 Fit = Callable[[str, Any, Table], Any]
@@ -49,9 +51,10 @@ class Change(NamedTuple):
     why: str
 
     def describe(self) -> str:
-        """Return the key with both values, but without a value of the user that may have secrets."""
+        """Return the key with both values, but without a value of the user that may have secrets or hosts."""
         new = "is unset" if self.new is None else f"= {toml_value(self.new)}"
-        old = "your value" if self.key.startswith("security.") or self.why == _OUTSIDE else toml_value(self.old)
+        is_private = self.key.startswith("security.") or self.why in (_OUTSIDE, _OUR_NODES)
+        old = "your value" if is_private else toml_value(self.old)
         return f"{self.key} {new} instead of {old}"
 
 
@@ -89,7 +92,6 @@ def _test_key(_key: str, master_key: Any, _settings: Table) -> Any:
 
 _IN_OUTPUT: Final = "the harness finds panics only in the output of a container"
 _AS_TEXT: Final = "the harness reads logs as text, with times and callers, from the level info on"
-_OUR_NODES: Final = "the harness chooses the names, addresses and data folders of its nodes"
 _LOG_FILES: Final = ("log.file.filename", "log-file")
 _LOG_LEVELS: Final = ("log.level", "log-level")
 
@@ -126,12 +128,11 @@ RULES: Final = (
     Rule(_OUR_NODES, _only("new"), pd=("initial-cluster-state",)),
     Rule(_OUR_NODES, _only("auto", "none"), pd=("pd-server.dashboard-address",)),
     Rule(
-        "a test cluster must not send its metrics to the services of another deployment",
+        _OUTSIDE,
         _only(),
-        tikv=("resource-metering.receiver-address",),
-        pd=("metric.address", "pd-server.metric-storage"),
+        tikv=("metric.address", "resource-metering.receiver-address"),
+        pd=("metric.address", "pd-server.metric-storage", "metering", "keyspace.meta-service-groups"),
     ),
-    Rule(_OUTSIDE, _only(), pd=("metering", "keyspace.meta-service-groups")),
     Rule(
         "a cluster in Docker runs without TLS",
         _only(),
@@ -184,9 +185,11 @@ def fit_settings(role: str, given: dict[str, Any]) -> Fitted:
     """Apply ``RULES`` to a copy of the settings of a ``pd`` or ``tikv`` server."""
     settings = copy.deepcopy(given)
     changes: list[Change] = []
-    for rule in (*RULES, _for_other_addresses(given)):
+    ruled: set[tuple[int, str]] = set()  # the table and the name of each key that has a rule
+    for rule in RULES:
         for key in rule.pd if role == "pd" else rule.tikv:
             for table, name in list(_places(settings, key, ignores_case=role == "pd")):
+                ruled.add((id(table), name))
                 old = table[name]
                 new = rule.fit(key, old, settings)
                 if new is old or new == old:  # nan is not equal to itself
@@ -196,22 +199,24 @@ def fit_settings(role: str, given: dict[str, Any]) -> Fitted:
                     del table[name]
                 else:
                     table[name] = new
+    changes += _unset_other_addresses(settings, ruled)
     return Fitted(settings, changes)
 
 
-def _for_other_addresses(settings: Table) -> Rule:
-    """Return a rule that unsets each URL or ``HOST:PORT`` that ``RULES`` do not know: a later release may use it."""
-    known = tuple(f"{key}." for rule in RULES for key in (*rule.tikv, *rule.pd))
-    keys = [
-        key.lower()
-        for key, value in each_setting(settings)
-        if not f"{key.lower()}.".startswith(known)
-        and any(map(_is_address, value if isinstance(value, list) else [value]))
-    ]
-    return Rule(_OUTSIDE, _only(), tikv=keys, pd=keys)
+def _unset_other_addresses(table: dict[str, Any], ruled: set[tuple[int, str]], prefix: str = "") -> list[Change]:
+    """Unset each URL or ``HOST:PORT`` that no rule has seen, because a later release may use it."""
+    changes: list[Change] = []
+    for name, value in list(table.items()):
+        if isinstance(value, dict):
+            changes += _unset_other_addresses(value, ruled, f"{prefix}{name}.")
+        elif (id(table), name) not in ruled and _has_address(value):
+            changes.append(Change(f"{prefix}{name}", table.pop(name), None, _OUTSIDE))
+    return changes
 
 
-def _is_address(value: Any) -> bool:
+def _has_address(value: Any) -> bool:
+    if isinstance(value, list | dict):
+        return any(map(_has_address, value.values() if isinstance(value, dict) else value))
     return isinstance(value, str) and any(_ADDRESS.fullmatch(each.strip()) for each in value.split(","))
 
 

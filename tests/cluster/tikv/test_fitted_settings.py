@@ -34,7 +34,6 @@ KEPT = {
         "rocksdb.info-log-dir",
         "raftdb.info-log-dir",
         "security.redact-info-log",
-        "metric.address",
         "coprocessor-v2.coprocessor-plugin-directory",
         "log-backup.temp-path",
         "backup.hadoop.home",
@@ -174,6 +173,16 @@ def test_encryption_stays_on_with_a_test_key_and_no_secret_is_printed(set_up, ro
         ("pd", "[Later]\nURL = 'https://user:production@example.com/x'"),
         ("tikv", "[later]\nendpoints = ['production.example.com:2379', '[::1]:80']"),
         ("tikv", "[later]\nendpoints = 'production:1, production:2'"),
+        ("tikv", "metric.address = 'production'"),
+        ("tikv", "resource-metering.receiver-address = 'production:1'"),
+        ("tikv", "pd-server.metric-storage = 'http://production'"),  # a key of the other role
+        ("pd", "pd.endpoints = ['production:2379']"),
+        ("pd", "metric.address = 'production:9091'"),
+        ("tikv", "[Server]\nAddr = 'production:1'"),
+        ("tikv", "'later.address' = 'production:1'"),
+        ("tikv", "[[later]]\nsinks = [{ to = [['production:1']] }]"),
+        ("tikv", "later = 'user:word@production:1/path'"),
+        ("tikv", "security.encryption.master-key = { type = 'plaintext', endpoint = 'https://production' }"),
     ],
 )
 def test_a_key_that_names_an_outside_service_is_unset_and_not_quoted(tmp_path, role, text):
