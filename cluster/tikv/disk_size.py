@@ -14,7 +14,7 @@ _DEFAULT_RESERVE: Final = 5 * _GB  # TiKV's
 _OUR_RESERVE: Final = b'reserve-space = "256MB"'
 _NO_RESERVE: Final = re.compile(rb'^reserve-space = "0MB"', re.MULTILINE)
 _AMPLE: Final = 8 * _GB  # with more free space, PD does not look at its share while a store has few regions
-_SIZE: Final = re.compile(r"(\d+(?:\.\d+)?) *(?:([KMGTP])i?)?B?")
+_SIZE: Final = re.compile(r"\+?((?:\d{1,30}(?:\.\d*)?|\.\d+)(?:E[-+]?\d\d?)?) *(?:([KMGTP])I?)?B?")
 
 
 class DiskSize(NamedTuple):
@@ -58,5 +58,5 @@ def _bytes_at(settings: Any, *path: str) -> int | None:
 
 def parse_size(size: object) -> int | None:
     """Read a size as TiKV and PD do: ``GB`` and ``GiB`` are both 2 to the 30th. None if it is no size."""
-    found = _SIZE.fullmatch(str(size))
+    found = _SIZE.fullmatch(str(size).strip().upper())
     return found and int(float(found[1]) * 1024 ** " KMGTP".index(found[2] or " "))

@@ -15,8 +15,8 @@ from quorumquake.cluster.tikv.settings import Table, value_at
 LEASE: Final = "raftstore.raft-store-max-leader-lease"
 DRIFT_PERCENT: Final = 2  # the most that the fault clock-drift makes a clock fast or slow
 
-_UNITS_MS: Final = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms": 1, "us": 0.001}
-_PART: Final = re.compile(r"(\d+(?:\.\d+)?) *(ms|us|d|h|m|s)")
+_UNITS_MS: Final = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms": 1, "us": 0.001, "ns": 1e-6}
+_PART: Final = re.compile(r"((?:\d+(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d\d?)?) *(ms|us|ns|d|h|m|s)")
 
 
 def settings_for_tick(tick_ms: int) -> dict[str, Any]:
@@ -48,5 +48,5 @@ def why_no_drift(settings: Table) -> str:
 
 
 def milliseconds(duration: object) -> float:
-    """Read a duration as TiKV writes it, such as ``1m30s``."""
-    return sum(float(number) * _UNITS_MS[unit] for number, unit in _PART.findall(str(duration)))
+    """Read a duration as TiKV and PD write it, such as ``1m30s``."""
+    return sum(float(number) * _UNITS_MS[unit] for number, unit in _PART.findall(str(duration).replace("µ", "u")))

@@ -16,12 +16,14 @@ from quorumquake.harness.config.toml_file import toml_value
 from quorumquake.harness.system.memory import Memory
 
 FEWEST_THREADS: Final = 2  # with one, a pool has none of the races between its threads
+PARTITIONED: Final = ("partitioned-raft-kv", "raft-kv2")  # the two names of one ``storage.engine``
 _MIB: Final = 1 << 20
 _LEAST_MEMORY: Final = 512 * _MIB
 _MEMORY: Final = "memory-usage-limit"
 _CACHE: Final = "storage.block-cache.capacity"
 _IN_MEMORY: Final = "in-memory-engine.capacity"
 _RESERVE: Final = "storage.reserve-space"
+_BUFFERS: Final = "rocksdb.write-buffer-limit"
 _JOBS: Final = "max-background-jobs"  # two pools: flushes and compactions
 _POOL: Final = re.compile(
     r"(?:pool-size|thread-count|-threads|(?:grpc|high|normal|low)-concurrency|grpc-raft-conn-num"
@@ -74,6 +76,26 @@ class Share(NamedTuple):
 def is_pool(key: str) -> bool:
     """Return whether a setting of TiKV is a number of threads."""
     return _POOL.search(key) is not None
+
+
+def is_size(key: str) -> bool:
+    """Return whether a setting of TiKV is a size that shrinks."""
+    return key in _OF_DISKS or key.endswith(tuple(_PARTS))
+
+
+def for_write_buffers(settings: Table, users_own: Table) -> dict[str, dict[str, Any]]:
+    """Return the limit of write buffers that the partitioned engine needs, under its reason.
+
+    By default they take a fifth of the machine, and TiKV refuses to start unless they fit into the limit of memory
+    beside the cache. If that limit is the one in ``users_own``, the harness has no part in this, and adds nothing.
+    """
+    limit = value_at(settings, _MEMORY)
+    is_unset = value_at(settings, "storage.engine") in PARTITIONED and value_at(settings, _BUFFERS) is None
+    if not is_unset or limit == value_at(users_own, _MEMORY) or not (memory := parse_size(limit)):
+        return {}
+    room = min(memory // _PARTS["write-buffer-limit"], memory - (parse_size(value_at(settings, _CACHE)) or 0))
+    why = f'the default of the partitioned engine may not fit into {_MEMORY} = "{limit}"'
+    return {why: {_BUFFERS: f"{max(1, room // _MIB)}MB"}}
 
 
 def without_machine(layer: dict[str, Any]) -> dict[str, Any]:

@@ -6,6 +6,7 @@ import re
 from typing import Final
 
 from quorumquake.cluster.tikv.disk_size import parse_size
+from quorumquake.cluster.tikv.machine_share import PARTITIONED
 from quorumquake.cluster.tikv.releases import IN_MEMORY_REFUSES_TTL_SINCE, TITAN_REFUSES_TTL_SINCE, is_older
 from quorumquake.cluster.tikv.settings import Table, value_at
 
@@ -36,7 +37,7 @@ def _of_storage(settings: Table, version: str) -> str:
     if is_v2 and value_at(settings, _TTL) is False:
         return f"API version 2 beside {_TTL} = false"
     has_titan = value_at(settings, _TITAN) is True
-    if has_titan and value_at(settings, "storage.engine") == "partitioned-raft-kv":
+    if has_titan and value_at(settings, "storage.engine") in PARTITIONED:
         return f"{_TITAN} beside the engine partitioned-raft-kv"
     if is_v2 or value_at(settings, _TTL) is True:
         ttl = "API version 2, which needs enable-ttl" if is_v2 else _TTL

@@ -16,7 +16,7 @@ from quorumquake.cluster.tikv import leases
 from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
 from quorumquake.cluster.tikv.layout import config_of, plain_settings, replicas_of, store_layers
 from quorumquake.cluster.tikv.machine_limits import for_free_space, for_open_files, why_too_many_files
-from quorumquake.cluster.tikv.machine_share import FEWEST_THREADS, is_pool
+from quorumquake.cluster.tikv.machine_share import FEWEST_THREADS, for_write_buffers, is_pool
 from quorumquake.cluster.tikv.outage_settings import SHORT_DOWN_TIME, STORE_DOWN_TIME, replacement_timers
 from quorumquake.cluster.tikv.refused_settings import why_refused
 from quorumquake.cluster.tikv.release_notices import bug_notices, limit_notices, settings_against_bugs
@@ -271,6 +271,7 @@ class StoreSetup:
     def _additions_to_file(self) -> dict[str, dict[str, Any]]:
         """Return those of the additions that our own configuration has already."""
         found = for_open_files(self._chosen, self._find_limits)
+        found |= for_write_buffers(self._chosen, {} if self._options.topology else self._given)
         if not self._options.disks:  # such disks are as large as needed
             found |= for_free_space(self._chosen, self._options.kv, self._find_limits)
         if value_at(self._chosen, "storage.api-version") == 2 and self._lacks("storage.enable-ttl"):

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 from collections.abc import Mapping
 from typing import Any
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
-from quorumquake.cluster.tikv.layout import MAX_REPLICAS, plain_settings, replicas_of
+from quorumquake.cluster.tikv.layout import MAX_REPLICAS, plain_settings, replicas_of, store_layers
 from quorumquake.cluster.tikv.machine_share import Machine
-from quorumquake.cluster.tikv.settings import value_at
+from quorumquake.cluster.tikv.setting_types import require_types
+from quorumquake.cluster.tikv.settings import laid_over, table_with, value_at
 from quorumquake.cluster.tikv.store_labels import (
     location_keys,
     own_labels,
@@ -74,6 +76,12 @@ def options_of_topology(typed: Mapping[str, Any], file: Mapping[str, Any]) -> di
 
 def _completed(options: DockerOptions, zones: str) -> DockerOptions:
     options = _with_labels(options, zones)
+    if options.kv_config:
+        settings = functools.reduce(laid_over, store_layers(options).values(), plain_settings(options, "tikv"))
+        try:
+            require_types("tikv", settings)
+        except UsageError as error:
+            raise UsageError(f"{options.files_of('tikv')}: {error}") from None
     if options.files_of("tikv") and (refused := ClusterSetup(options, RunNeeds()).why_refused()):
         raise UsageError(f"{options.files_of('tikv')}: TiKV refuses {refused}")
     return options
@@ -88,6 +96,7 @@ def _with_labels(options: DockerOptions, zones: str) -> DockerOptions:
     pd = plain_settings(options, "pd")
     replicas = replicas_of(options)
     try:
+        require_types("pd", laid_over(pd, table_with(MAX_REPLICAS, options.replicas)) if options.replicas else pd)
         if value_at(pd, MAX_REPLICAS) == replicas > options.kv:
             raise UsageError(f"max-replicas = {replicas} needs as many stores: add --kv {replicas}")  # noqa: TRY301
         labels = _labels(options, *location_keys(pd), zones.split(",") if zones else [])

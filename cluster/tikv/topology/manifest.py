@@ -31,6 +31,20 @@ _RENAMED: Final = {
     "schedulers-v2": "schedulers",
     "previoud-master-key": "previous-master-key",
 }
+# All names that Operator knows in these tables of a map. Here its gaps change most of what a run tests.
+_KNOWN_IN_MAPS: Final = {
+    "tikv.": (
+        *("backup", "coprocessor", "gc", "import", "pd", "pessimistic-txn", "raftdb", "raftstore", "readpool"),
+        *("rocksdb", "security", "server", "storage", "panic-when-unexpected-key-or-data", "refresh-config-interval"),
+        *("log-file", "log-format", "log-level", "log-rotation-size", "log-rotation-timespan"),
+        *("slow-log-file", "slow-log-threshold"),
+    ),
+    "tikv.storage.": (
+        *("block-cache", "max-key-size", "reserve-space", "scheduler-concurrency", "scheduler-notify-capacity"),
+        *("scheduler-pending-write-threshold", "scheduler-worker-pool-size"),
+    ),
+    "pd.replication.": ("enable-placement-rules", "location-labels", "max-replicas", "strictly-match-label"),
+}
 _MILLISECONDS: Final = ("wait-for-lock-timeout", "wake-up-delay-duration")  # Operator makes numbers of their digits
 
 
@@ -47,11 +61,12 @@ def read_manifest(documents: list[dict[Any, Any]]) -> Described:
     notes = ["its TidbCluster is part of a larger cluster, and the run has only this part"] if joined else []
     if images := [each for each in (pd_image, kv_image) if each not in ("", "pingcap/pd", "pingcap/tikv")]:
         notes.append(f"the run does not pull {listed(images)}; name such images with --pd-image and --kv-image")
-    if maps := [f"spec.{role}.config" for role in ("pd", "tikv") if _is_map(spec[role].get("config"))]:
-        notes.append(
-            f"the run takes every key of {listed(maps)}, but TiDB Operator drops dotted and newer keys from a map, "
-            "such as isolation-level; it keeps them in a text of TOML"
-        )
+    notes += [
+        f"TiDB Operator drops {listed(dropped)} from the map spec.{role}.config, but the run takes every key; "
+        "Operator keeps them all in a text of TOML"
+        for role in ("pd", "tikv")
+        if isinstance(config := spec[role].get("config"), dict) and (dropped := _dropped(config, role))
+    ]
     return Described(
         f"{_KIND} manifest",
         _settings(tikv, "spec.tikv.config"),
@@ -105,8 +120,18 @@ def _image(spec: dict[Any, Any], role: str) -> tuple[str, str]:
     return (base, version) if version else split_image(base or part(component, "image", str, where))
 
 
-def _is_map(config: Any) -> bool:
-    return isinstance(config, dict) and bool(config)
+def _dropped(table: dict[Any, Any], role: str, prefix: str = "") -> list[str]:
+    """Return the keys and tables of a map that Operator certainly drops. It may drop more."""
+    known = _KNOWN_IN_MAPS.get(f"{role}.{prefix}")
+    found: list[str] = []
+    for name, value in table.items():
+        if value in (None, {}) or name == "labels":  # the names of labels may have dots
+            continue
+        if "." in str(name) or (known and name not in known):
+            found.append(f"{prefix}{name}")
+        elif isinstance(value, dict):
+            found += _dropped(value, role, f"{prefix}{name}.")
+    return found
 
 
 def _settings(component: dict[Any, Any], where: str) -> dict[str, Any]:

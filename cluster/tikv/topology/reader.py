@@ -8,6 +8,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
+from quorumquake.cluster.tikv.setting_types import require_types, without_quotes
 from quorumquake.cluster.tikv.settings import each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.manifest import read_manifest
@@ -34,7 +35,7 @@ def read_topology(file: str) -> Deployment:
     """
     text = read_text(Path(file), limit=YAML_SIZE)
     try:
-        return _deployment(file, _described(text))
+        return _deployment(file, _typed(_described(text)))
     except UsageError as error:
         raise UsageError(f"{file}: {error}") from None
 
@@ -51,6 +52,26 @@ def _described(text: str) -> Described:
     if others:
         raise UsageError("it has several documents, and TiUP reads only the first: remove the lines `---` between them")
     return read_tiup(topology)
+
+
+def _typed(found: Described) -> Described:
+    """Remove the quotes of numbers and booleans, and note that. Raise a UsageError for a value of another type."""
+    quoted: list[str] = []
+
+    def typed(role: str, given: dict[str, Any]) -> dict[str, Any]:
+        settings, keys = without_quotes(role, given)
+        require_types(role, settings)
+        quoted.extend(keys)
+        return settings
+
+    found = found._replace(
+        tikv=typed("tikv", found.tikv),
+        pd=typed("pd", found.pd),
+        stores=[replace(each, settings=typed("tikv", each.settings)) for each in found.stores],
+        members=[replace(each, settings=typed("pd", each.settings)) for each in found.members],
+    )
+    note = f"the servers get the values of {listed(list(dict.fromkeys(quoted)))} without their quotes" if quoted else ""
+    return found._replace(notes=[*found.notes, note]) if note else found
 
 
 def _deployment(file: str, found: Described) -> Deployment:

@@ -82,7 +82,7 @@ def read_tiup(document: dict[Any, Any]) -> Described:
     tags = [_tag(part(versions, role, str, "component_versions") or version) for role in _INSTANCE_KEYS]
     left_out = [name for section, name in _COMPONENTS.items() if document.get(section)]
     left_out += [count(offline, "offline store")] if offline else []
-    has_tls = part(document, "global", dict).get("enable_tls") in (True, "yes", "on")
+    has_tls = _is_on(part(document, "global", dict).get("enable_tls"))
     return Described("TiUP topology", tikv, pd, stores, members, tags[0], tags[1], left_out, has_tls)
 
 
@@ -95,7 +95,7 @@ def _instances(document: dict[Any, Any], role: str) -> list[tuple[str, str, dict
         require_names("key", map(str, instance), _INSTANCE_KEYS[role], f"{where}: ")
         if not instance.get("host"):
             raise UsageError(f"{where} has no host")
-        if instance.get("offline") is not True:
+        if not _is_on(instance.get("offline")):
             config = of_type(instance.get("config"), dict, f"config in {where}")
             found.append((where, str(instance["host"]), as_settings(config, where)))
     if not found:
@@ -107,6 +107,10 @@ def _take_labels(table: Any, where: str) -> dict[str, str]:
     """Remove ``labels`` from a table of settings, and return them."""
     labels = of_type(table.pop("labels", None), dict, f"labels in {where}") if isinstance(table, dict) else {}
     return {name: of_type(value, str, f"the label {name} in {where}") for name, value in each_setting(labels)}
+
+
+def _is_on(flag: Any) -> bool:
+    return str(flag).lower() in ("true", "yes", "y", "on")
 
 
 def _tag(version: str) -> str:

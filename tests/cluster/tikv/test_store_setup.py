@@ -131,7 +131,7 @@ def test_one_replica_gets_a_warning_before_the_start(spec_with, tmp_path, nemesi
 
 @pytest.mark.parametrize(
     ("in_file", "options", "replicas"),
-    [("5", {}, 5), ("5", {"replicas": 4}, 4), ('"many"', {}, 3), ("5", {"nemesis": "kill"}, 5)],
+    [("5", {}, 5), ("5", {"replicas": 4}, 4), ("5", {"nemesis": "kill"}, 5)],
 )
 def test_faults_are_drawn_for_the_replicas_in_the_file_of_pd(spec_with, tmp_path, in_file, options, replicas):
     (file := tmp_path / "pd.toml").write_text(f"[replication]\nmax-replicas = {in_file}\n")

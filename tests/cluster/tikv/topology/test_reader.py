@@ -108,6 +108,31 @@ def test_a_manifest_has_its_settings_as_toml_or_as_a_map(read):
     assert [note for note in found.notes if "spec.tikv.config" in note and "spec.pd" not in note]
 
 
+@pytest.mark.parametrize(
+    ("tikv", "pd", "named"),
+    [
+        ("{rocksdb: {max-open-files: 512}}", "{replication: {max-replicas: 3}, tikv-interval: 1s}", []),
+        ("{server: {labels: {kubernetes.io/hostname: a}}, quota: }", "'replication.isolation-level = \"\"'", []),
+        ("{rocksdb: {titan.enabled: true}}", "{}", ["rocksdb.titan.enabled"]),
+        ("{storage: {api-version: 2}, raft-engine: {enable: true}}", "{}", ["storage.api-version", "raft-engine"]),
+        ("{}", "{replication: {max-replicas: 3, isolation-level: a}}", ["replication.isolation-level"]),
+    ],
+)
+def test_the_note_on_a_map_names_the_keys_that_operator_drops_from_it(read, tikv, pd, named):
+    notes = [note for note in read(manifest(f"config: {tikv}", f"config: {pd}")).notes if "Operator" in note]
+    assert [re.split(", | and ", re.search("drops (.*) from", note)[1]) for note in notes] == [named] * bool(named)
+
+
+def test_a_map_has_the_booleans_of_pd_in_quotes_as_operator_demands(read):
+    found = read(manifest(pd="config: {replication: {strictly-match-label: 'true', enable-placement-rules: 'false'}}"))
+    assert found.pd == {"replication": {"strictly-match-label": True, "enable-placement-rules": False}}
+
+
+@pytest.mark.parametrize(("word", "stores"), [("yes", 1), ("On", 1), ("'true'", 1), ("no", 2), ("'false'", 2)])
+def test_each_spelling_of_offline(read, word, stores):
+    assert len(read(SERVERS.replace("2}]", f"2}}, {{host: b, offline: {word}}}]")).stores) == stores
+
+
 def test_the_cluster_is_found_among_other_objects_and_in_the_output_of_kubectl(read):
     alone = read(manifest())
     assert read(f"kind: Namespace\n---\n{manifest()}---\n") == alone
@@ -119,8 +144,11 @@ def test_no_host_no_secret_and_no_outside_service_goes_further(read):
 global: {enable_tls: true}
 server_configs:
   pd: {metering: {type: s3, bucket: hidden, aws.secret-access-key: hidden}, later.url: "https://hidden.example"}
-  tikv: {security.encryption.master-key: {type: kms, endpoint: hidden}}
-pd_servers: [{host: hidden}]
+  tikv:
+    security.encryption.master-key: {type: kms, endpoint: hidden}
+    metric.address: hidden:9091
+    pd.endpoints: ["hidden:2379"]
+pd_servers: [{host: hidden, config: {name: pd-hidden-2379, pd-server.dashboard-address: "http://hidden:2379"}}]
 tikv_servers:
   - {host: hidden, config: {security.encryption.master-key.key-id: hidden}}
   - {host: hidden, port: 1}
