@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
@@ -292,6 +293,11 @@ def known(target: str) -> ExitCode:
 
 def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> ExitCode:
     """Shrink a run with an anomaly, then carry out and report what is left of it."""
+    if search_folder_at(target):
+        report = shlex.join(["quorumquake", "bug-report", str(target)])
+        raise UsageError(
+            f"{target} is a search, which shrinks its programs itself: use `{report}`, or name the folder of one run"
+        )
     spec = _read_aloud(target, typed).spec if target.suffix == ".toml" else read_spec(RunFolder.open(target))
     if not spec.simulated:
         if target.suffix == ".toml":

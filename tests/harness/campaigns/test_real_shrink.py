@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from quorumquake.cluster import tikv_in_docker
 from quorumquake.harness.campaigns.real_shrink import command
 from quorumquake.harness.check.findings import sort_of
-from quorumquake.harness.cli import guarded, invoke
-from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.cli import commands, guarded, invoke
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.run.clusters import without_engine
 from tests.support.broken_rules import FORGOTTEN, broken, rules_with
@@ -107,6 +107,14 @@ def test_what_cannot_be_repeated_is_refused_before_any_run(shrink, words, change
     code, printed, specs = shrink([], *words, **changes)
     assert (code, specs) == (2, [])
     assert named in printed.err
+
+
+@pytest.mark.parametrize("target", [".", "finding-1"])
+def test_a_search_is_refused_with_the_next_step(tmp_path, target):
+    (tmp_path / "finding-1").mkdir()
+    (tmp_path / "fuzz.json").write_text("{}")
+    with pytest.raises(UsageError, match="quorumquake bug-report"):
+        commands.shrink(tmp_path / target, {}, None)
 
 
 def test_wrong_data_is_one_sort_of_finding_and_each_panic_another():
