@@ -15,6 +15,7 @@ from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports.console import table_row, text_cell
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.many_runs import (
+    bugs_lines,
     known_in,
     outcomes_headline,
     reported_in,
@@ -95,6 +96,8 @@ def annotate_github(outcomes: Mapping[str, RunOutcome]) -> None:
         if entries:
             lines += ["", "| known | |", "|---|---|"]
             lines += [_row(each.name, each.problem() or each.words(len(outcomes))) for each in entries]
+        for line in bugs_lines(outcomes.values()):
+            lines += ["", f"Known bugs: {text_cell(printable(line, _TEXT))}"]
         with Path(path).open("a", encoding="utf-8") as file:
             file.write("\n".join([*lines, "", ""]))
 

@@ -11,7 +11,9 @@ from urllib.parse import quote
 import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.known import link_label
 from quorumquake.harness.core.leaks import MEASURES
+from quorumquake.harness.core.release_bugs import KnownBug
 from quorumquake.harness.core.text import count, duration, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
@@ -30,6 +32,7 @@ from quorumquake.harness.outcomes.lockstep import LockstepFinding, LockstepSearc
 from quorumquake.reports.html import render_page
 from quorumquake.reports.leaks import amount
 from quorumquake.reports.many_runs import runs_headline
+from quorumquake.reports.release_bugs import KNOWN_BUGS, bug_rows, method_words
 from quorumquake.reports.text_page import Page
 from quorumquake.reports.upgrade import COST_HEADS
 
@@ -54,8 +57,8 @@ def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
     text.add(summary(comparison))
     text.blank()
     for name, side in comparison.sides.items():
-        text.entry(name, f"{side.path}: {_runs(side)}")
-        text.entry("", "; ".join(f"{fact} {value}" for fact, value in side.facts.items()))
+        _add_side(text, name, side)
+    _add_changed_bugs(text, comparison)
     for note in comparison.notes:
         text.add(note, style="yellow")
     text.blank()
@@ -80,6 +83,30 @@ def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
         text.blank()
         text.verbatim("page", str(page))
     return text.text().rstrip("\n")
+
+
+def _add_side(text: Page, name: str, side: Side) -> None:
+    text.entry(name, f"{side.path}: {_runs(side)}")
+    text.entry("", "; ".join(f"{fact} {value}" for fact, value in side.facts.items() if fact != KNOWN_BUGS))
+    if KNOWN_BUGS in side.facts:
+        text.entry(KNOWN_BUGS, side.facts[KNOWN_BUGS])
+
+
+def _changed_bugs(comparison: Comparison) -> dict[str, list[KnownBug]]:
+    """Return the known bugs that the upgrade from A to B mends or brings, by the words for that."""
+    changed = {
+        "mends": [bug for bug in comparison.mended if bug.is_certain],
+        "may mend": [bug for bug in comparison.mended if not bug.is_certain],
+        "brings": [bug for bug in comparison.brought if bug.is_certain],
+        "may bring": [bug for bug in comparison.brought if not bug.is_certain],
+    }
+    return {words: bugs for words, bugs in changed.items() if bugs}
+
+
+def _add_changed_bugs(text: Page, comparison: Comparison) -> None:
+    for words, bugs in _changed_bugs(comparison).items():
+        names = (link_label(bug.link) if bug.link.startswith("https://") else f'"{bug.title}"' for bug in bugs)
+        text.entry(words, listed(list(names)))
 
 
 def _usage_rows(comparison: Comparison) -> list[tuple[str, ...]]:
@@ -166,6 +193,8 @@ def render_comparison(comparison: Comparison, page: Path) -> str:
         facts=_facts(comparison),
         anomalies=[msgspec.structs.astuple(each) for each in comparison.anomalies],
         known=[msgspec.structs.astuple(each) for each in comparison.known],
+        changed_bugs={words: bug_rows(bugs) for words, bugs in _changed_bugs(comparison).items()},
+        bugs_method=method_words,
         usage_heads=_USAGE_HEADS,
         usage=_usage_rows(comparison),
         cost_heads=COST_HEADS,

@@ -58,9 +58,9 @@ class FirstScreen:
         self._headline = fit(headline, COLUMNS, 3 if code == ExitCode.VALID else 4, ending)
         self._entries: list[_Entry] = []
 
-    def notice(self, name: str, text: str, most: int = 3) -> None:
-        """Add a finding, a warning, or anything else that qualifies the verdict. The screen grows by one line."""
-        self._add("notice", name, text, 1, most)
+    def notice(self, name: str, text: str, most: int = 3, *, least: int = 1) -> None:
+        """Add a finding, a warning, or anything else that qualifies the verdict. It adds ``least`` lines."""
+        self._add("notice", name, text, least, most)
 
     def incident(self, name: str, text: str, most: int = 3, *, may_grow: bool = False) -> None:
         """Add a paragraph on the leading incident or finding, as far as the lines for that last.

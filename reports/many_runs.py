@@ -16,6 +16,7 @@ from quorumquake.harness.outcomes.listed import ListedFinding
 from quorumquake.harness.outcomes.trial import RunOutcome, RunWarning, verdict_counts, verdict_of
 from quorumquake.reports.findings import add_finding_lines
 from quorumquake.reports.reach import missed_words
+from quorumquake.reports.release_bugs import KNOWN_BUGS
 from quorumquake.reports.text_page import Page
 from quorumquake.reports.wording import left_out_words, served_words
 
@@ -91,6 +92,8 @@ def _add_remarks(page: Page, outcomes: Sequence[RunOutcome]) -> None:
         page.add(f"{each.status}: {reported_phrase(each.finding)}; {each.where}")
     for warning in warnings_in(outcomes):
         page.add(f"{warning.name}: {printable(warning.text, _TEXT)}")
+    for line in bugs_lines(outcomes):
+        page.add(f"{KNOWN_BUGS}: {printable(line, _TEXT)}")
     for name, text in effort_facts(outcomes).items():
         page.add(f"{name}: {printable(text, _TEXT)}")
 
@@ -137,6 +140,11 @@ def shown_warnings(outcome: RunOutcome) -> list[RunWarning]:
     """Return the warnings of a run, and one for each kind of anomaly that a valid run has tolerated."""
     tolerated = outcome.anomalies if outcome.code == ExitCode.VALID else []
     return [*(RunWarning("tolerated", name) for name in tolerated), *(outcome.warnings or ())]
+
+
+def bugs_lines(outcomes: Iterable[RunOutcome]) -> list[str]:
+    """Return a line on the known bugs of each release that these runs have tested."""
+    return list(dict.fromkeys(each.effort.known_bugs for each in outcomes if each.effort and each.effort.known_bugs))
 
 
 def effort_facts(outcomes: Iterable[RunOutcome]) -> dict[str, str]:

@@ -31,6 +31,7 @@ from quorumquake.reports.leading import leading
 from quorumquake.reports.leaks import leak_sentence, leak_totals, reported_leaks
 from quorumquake.reports.model_table import boundary
 from quorumquake.reports.reach import event_count, unseen_words
+from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
 from quorumquake.reports.rules import rule_heading, rule_totals
 from quorumquake.reports.run_facts import tested_build
 from quorumquake.reports.run_warnings import warnings_of
@@ -81,6 +82,7 @@ def run_screen(
         _add_reasons(screen, results)
     _add_findings(screen, results)
     _add_warnings(screen, results)
+    screen.notice(KNOWN_BUGS, bugs_line(builds_of(folder)), 2)
     _add_tested(screen, results, seen, folder)
     if results.valid is True:
         _add_untested(screen, results, untested)

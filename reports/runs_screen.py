@@ -16,6 +16,7 @@ from quorumquake.reports.advice import advice_on
 from quorumquake.reports.findings import add_finding_notices, add_known_notices
 from quorumquake.reports.first_screen import FirstScreen, fault_totals, some_of
 from quorumquake.reports.many_runs import (
+    bugs_lines,
     effort_facts,
     findings_in,
     known_in,
@@ -24,6 +25,7 @@ from quorumquake.reports.many_runs import (
     warnings_in,
 )
 from quorumquake.reports.reach import unseen_words
+from quorumquake.reports.release_bugs import KNOWN_BUGS
 
 
 def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str) -> str:
@@ -43,6 +45,8 @@ def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str)
     add_known_notices(screen, known_in(outcomes.values()), "run")
     for warning in warnings_in(outcomes.values()):
         screen.notice(warning.name, warning.text)
+    for line in bugs_lines(outcomes.values()):
+        screen.notice(KNOWN_BUGS, line, 2, least=2)
     screen.fact("not valid", "; ".join(name for name, each in bad.items() if not each.missing))
     screen.fact("tested", tested)
     _add_coverage(screen, list(outcomes.values()))

@@ -42,6 +42,7 @@ from quorumquake.reports.leading import with_leading_first
 from quorumquake.reports.leaks import leak_sentence, leak_totals, reported_leaks
 from quorumquake.reports.model_table import as_text, boundary_words, promised, read_levels
 from quorumquake.reports.reach import missed_line, reach_lines
+from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
 from quorumquake.reports.rules import rule_totals
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.story.model import Story
@@ -98,6 +99,8 @@ def run_text(
     if results.interrupted:
         page.add("The run was interrupted. The verdict is about what was recorded until then.")
     _add_warnings(page, results)
+    if run and (builds := builds_of(RunFolder(run))):
+        page.entry(KNOWN_BUGS, bugs_line(builds))
     _add_operations(page, (seen.ok, seen.fail, seen.info), seen)
     for name, words in zip(("epochs", "old data"), epoch_lines(results), strict=False):
         page.entry(name, words)

@@ -71,6 +71,7 @@ class NodeUpgrades:
             "to": self.tag,
             "images": layout.images(self.tag),
             "versions": {role: [str(each) for each in pair] for role, pair in pairs.items()},
+            "git_hashes": {role: [each.commit] for role, each in self.versions.items() if each.commit},
             "warning": refuse_downgrade(layout, self.tag, pairs),
         }
 

@@ -17,6 +17,7 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.release_bugs import Build, only_in
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
@@ -28,6 +29,7 @@ from quorumquake.nemesis.registry import expand
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
 from quorumquake.reports.console import as_json, show
 from quorumquake.reports.leaks import reported_leaks
+from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
 from quorumquake.reports.run_facts import merged_facts, run_facts
 from quorumquake.reports.statistics import measure, overview, recoveries
 from quorumquake.reports.upgrade import steps_in
@@ -81,6 +83,9 @@ def compare(
     comparison = compare_sides(a, b, notes + on_searches, is_cost=only_b_upgrades, upgrade=upgrade, lockstep=lockstep)
     if not comparison.differences:
         raise UsageError(f"{path_a} and {path_b} have no number in common: on one side no run of a test has ended")
+    old, new = map(_builds_in, folders)
+    if old and new:
+        comparison.mended, comparison.brought = only_in(old, new), only_in(new, old)
     show(as_json(comparison) if typed.get("format") == "json" else comparison_text(comparison, page))
     if page is None:
         return comparison.code
@@ -94,7 +99,12 @@ def _read_side(
         _read_run(folder, spec, _read_results(folder, known), test_of(spec))
         for folder, spec in zip(folders, specs, strict=True)
     ]
-    return Side(path, merged_facts(map(run_facts, folders)), runs)
+    known_bugs = {KNOWN_BUGS: line} if (line := bugs_line(_builds_in(folders))) else {}
+    return Side(path, merged_facts(map(run_facts, folders)) | known_bugs, runs)
+
+
+def _builds_in(folders: Sequence[RunFolder]) -> list[Build]:
+    return list(dict.fromkeys(build for folder in folders for build in builds_of(folder)))
 
 
 def _read_upgrade(path: str, specs: Sequence[Sequence[RunSpec]], known: Known) -> UpgradeRuns:

@@ -29,6 +29,7 @@ from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import judge
+from quorumquake.reports.release_bugs import builds_of, named_bugs_line
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.run_warnings import warnings_of
 from quorumquake.reports.statistics import measure, measure_lag, overview
@@ -83,6 +84,7 @@ class RunTrial(Trial):
         seen = overview(finished.history, self.spec.concurrency)
         reads = compared_reads(finished.history, self.spec.zones, results) or {}
         facts = {} if self.spec.simulated else run_facts(finished.folder)
+        versions = facts.get("database") or facts.get("versions", "")
         text = finished.failure
         if not text and results.anomalies():
             told = incident_summary(results) if incident_words(results) else ""
@@ -103,7 +105,7 @@ class RunTrial(Trial):
             findings=findings_of(results),
             reported=reported_findings(results) or msgspec.UNSET,
             warnings=list(warnings_of(results)) or msgspec.UNSET,
-            effort=Effort(seen.ok, seen.served_share, facts.get("database") or facts.get("versions", "")),
+            effort=Effort(seen.ok, seen.served_share, versions, named_bugs_line(builds_of(finished.folder))),
         )
 
 

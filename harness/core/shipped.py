@@ -99,14 +99,14 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def is_expected_in(self, version: str) -> bool:
         """Return whether the bug is no news in a version. If it has no fix, that holds for ``nightly`` too."""
-        return not _is_before(version, self.since) and (not self.fixed_in or _is_before(version, self.fixed_in))
+        return not is_before(version, self.since) and (not self.fixed_in or is_before(version, self.fixed_in))
 
     def spares(self, version: str) -> bool:
         """Return whether a version certainly lacks the bug, because it is too old or has the fix."""
         tested = _parsed(version)
         if tested is None or self.is_expected_in(version):
             return False
-        if _is_before(version, self.since):
+        if is_before(version, self.since):
             return True
         fix = _entry_for(tested, self.fixed_in)
         is_preview = "-" in tested[0] and not (tested[4] and fix[4])
@@ -122,7 +122,7 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         If the bug has a fix, the anomaly is known only if each version certainly lacks it. Versions that are all older
         than the bug get no label.
         """
-        new_enough = [each for each in versions or [""] if not _is_before(each, self.since)]
+        new_enough = [each for each in versions or [""] if not is_before(each, self.since)]
         if not new_enough:
             return None
         return self._label("matches" if all(map(self.is_expected_in, new_enough)) else "regression")
@@ -139,7 +139,7 @@ def shipped_findings() -> Mapping[str, ShippedFinding]:
     return {each.id: each for each in msgspec.convert(content["finding"], list[ShippedFinding])}
 
 
-def _is_before(version: str, firsts: Sequence[str]) -> bool:
+def is_before(version: str, firsts: Sequence[str]) -> bool:
     """Return whether a version is certainly older than a change. ``firsts`` has its first version in each line."""
     tested = _parsed(version)
     if tested is None or not firsts:
@@ -149,6 +149,11 @@ def _is_before(version: str, firsts: Sequence[str]) -> bool:
         return tested[4] < first[4]
     # Many nightly builds share a version, such as 9.0.0-beta.2. So a preview of that release may have the change.
     return _numbers(tested) < _numbers(first)
+
+
+def numbers_of(version: str) -> tuple[int, ...]:
+    """Return the three numbers of a version; none for a word such as ``nightly``."""
+    return _numbers(tested) if (tested := _parsed(version)) else ()
 
 
 def _entry_for(tested: re.Match[str], firsts: Sequence[str]) -> re.Match[str]:

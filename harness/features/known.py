@@ -22,6 +22,7 @@ from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.feature import CheckCase, Feature, Settings
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.reports.release_bugs import bugs_section, builds_of
 
 _SECTION: Final = """\
 {% for entry in known %}
@@ -83,6 +84,8 @@ class Known(Feature):
         if known := [entry for entry in entries_of([results.known]) if entry.covers]:
             title, gist = "Known anomalies", "accepted, so they do not change the verdict"
             sections.append(Section("known", title, gist, _SECTION, {"known": known}, "after anomalies", is_open=True))
+        if builds := builds_of(folder):
+            sections.append(bugs_section(builds))
         return sections
 
 

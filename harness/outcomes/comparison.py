@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.release_bugs import KnownBug
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.outcomes.change import (
     Change,
@@ -136,6 +137,8 @@ class Comparison(msgspec.Struct):
         upgrade: the runs that upgraded A to B; None if there were none.
         is_cost: whether only the runs of B had a rolling upgrade, so that the differences are what it costs.
         lockstep: the searches that sent the same requests to A and B; None if there were none.
+        mended: the known bugs of A's servers that those of B lack. They decide no verdict.
+        brought: those of B's servers that those of A lack.
     """
 
     code: ExitCode
@@ -150,6 +153,8 @@ class Comparison(msgspec.Struct):
     upgrade: UpgradeRuns | None = None
     is_cost: bool = False
     lockstep: LockstepSearches | None = None
+    mended: list[KnownBug] = []
+    brought: list[KnownBug] = []
 
     @property
     def sides(self) -> dict[str, Side]:

@@ -46,11 +46,13 @@ class Effort(msgspec.Struct, frozen=True):
         ok: the number of successful operations.
         served_share: the share of the time without outages; None if no time passed.
         versions: the versions that the servers reported; empty if they are simulated.
+        known_bugs: how many known bugs these versions have, as a line; empty unless the servers are PD and TiKV.
     """
 
     ok: int
     served_share: float | None
     versions: str = ""
+    known_bugs: str = ""
 
 
 class RunOutcome(msgspec.Struct):

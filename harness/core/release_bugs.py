@@ -1,0 +1,191 @@
+"""What a build of TiKV or PD is known to have: serious bugs that patch releases fix, and our open findings.
+
+This only informs. No verdict rests on it, and no entry excuses an anomaly.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import tomllib
+from collections.abc import Iterator, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+
+from quorumquake.harness.core.shipped import ShippedFinding, is_before, numbers_of, shipped_findings
+
+Server = Literal["TiKV", "PD"]
+
+_LIST: Final = Path(__file__).parents[2] / "checkers" / "shipped" / "release_bugs.toml"
+_TRACKERS: Final = {"TiKV": "https://github.com/tikv/tikv/issues/", "PD": "https://github.com/tikv/pd/issues/"}
+_GRAVEST_FIRST: Final = ("lost data", "lost write", "wrong data", "wrong read", "crash")
+
+
+class ReleaseBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An entry of ``release_bugs.toml``.
+
+    Attributes:
+        issue: its number in the tracker of the component.
+        fixed_in: the first release with the fix in each line. A line without an entry has the fix only if it is newer
+            than all entries.
+        since: the first release with the bug, in the same form; none if we do not know it.
+        not_before: instead of ``since``, the first release that can have the bug.
+    """
+
+    component: Server
+    issue: int
+    harm: Literal["lost data", "wrong data", "crash"]
+    title: str
+    fixed_in: tuple[str, ...]
+    since: tuple[str, ...] = ()
+    not_before: tuple[str, ...] = ()
+
+
+class BugList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The content of ``release_bugs.toml``.
+
+    Attributes:
+        sources: what was read, as a phrase.
+        commits: for each release that the list covers, the beginning of its commit's hash.
+    """
+
+    dated: dt.date
+    sources: str
+    commits: dict[Server, dict[str, str]]
+    bugs: list[ReleaseBug] = msgspec.field(name="bug")
+
+
+@cache
+def bug_list() -> BugList:
+    """Return the list that this version of quorumquake ships."""
+    return msgspec.convert(tomllib.loads(_LIST.read_text(encoding="utf-8")), BugList)
+
+
+class Build(NamedTuple):
+    """A program that was tested. What is not known of it is empty.
+
+    Attributes:
+        version: the version that it reports. A hotfix reports that of its release.
+        commits: the hashes that its processes report.
+        tag: the tag of its image.
+        is_published: whether that image is PingCAP's.
+        is_own: whether the user has built it, so that it may differ from its commit.
+    """
+
+    component: Server
+    version: str
+    commits: tuple[str, ...] = ()
+    tag: str = ""
+    is_published: bool = False
+    is_own: bool = False
+
+    @property
+    def name(self) -> str:
+        """The version as releases are named: ``v8.5.4``."""
+        return f"v{self.version.removeprefix('v')}"
+
+    @property
+    def has_commit_of_release(self) -> bool:
+        """Whether it was built from the commit of the release whose version it reports."""
+        commit = bug_list().commits[self.component].get(self.name)
+        return bool(commit and self.commits and all(each.startswith(commit) for each in self.commits))
+
+    @property
+    def is_release(self) -> bool:
+        """Whether it is a release that the list covers, and not a hotfix, a nightly or a build of the user."""
+        if self.is_own or self.name not in bug_list().commits[self.component]:
+            return False
+        if self.is_published and self.tag == self.name:
+            return True
+        return self.has_commit_of_release if self.commits else self.tag in ("", self.name)
+
+    @property
+    def may_precede_release(self) -> bool:
+        """Whether it may lack the fixes of its own version. A branch gets its next version before that release."""
+        is_hotfix = self.tag.startswith(f"{self.name}-")
+        is_published = self.is_published and self.tag == self.name
+        return not (self.is_release or self.has_commit_of_release or is_hotfix or is_published)
+
+
+class KnownBug(msgspec.Struct, frozen=True):
+    """A bug that a build has, or may have.
+
+    Attributes:
+        link: the upstream report, or else the bug's row in docs/findings.md.
+        is_certain: whether the build has it. Otherwise it may have it.
+        fixed_in: the first later release with the fix; empty for an open finding of ours.
+    """
+
+    component: Server
+    title: str
+    harm: str
+    link: str
+    is_certain: bool
+    fixed_in: str = ""
+
+
+def known_bugs(builds: Sequence[Build]) -> list[KnownBug]:
+    """Return each bug that one of these builds has or may have; first the certain ones, and of those the gravest."""
+    found: dict[tuple[str, str], KnownBug] = {}
+    for bug in sorted((bug for build in builds for bug in _bugs_of(build)), key=_rank):
+        found.setdefault((bug.link, bug.title), bug)
+    return list(found.values())
+
+
+def only_in(one: Sequence[Build], other: Sequence[Build]) -> list[KnownBug]:
+    """Return the bugs of the builds ``one`` that the builds ``other`` certainly lack."""
+    possible = {(bug.link, bug.title) for bug in known_bugs(other)}
+    return [bug for bug in known_bugs(one) if (bug.link, bug.title) not in possible]
+
+
+def newest_patch(build: Build) -> str:
+    """Return the newest release that the list has in the line of a build, or else in any line."""
+    releases = bug_list().commits[build.component]
+    return max([each for each in releases if _line(each) == _line(build.version)] or releases, key=numbers_of)
+
+
+def _rank(bug: KnownBug) -> tuple[bool, bool, int]:
+    gravity = _GRAVEST_FIRST.index(bug.harm) if bug.harm in _GRAVEST_FIRST else len(_GRAVEST_FIRST)
+    return not bug.is_certain, not bug.fixed_in, gravity
+
+
+def _line(version: str) -> tuple[int, ...]:
+    return numbers_of(version)[:2]
+
+
+def _bugs_of(build: Build) -> Iterator[KnownBug]:
+    server = build.component
+    for bug in bug_list().bugs:
+        is_old_enough = not is_before(build.version, bug.since or bug.not_before)
+        if bug.component == server and is_old_enough and _may_lack_fix(build, bug.fixed_in):
+            is_certain = build.is_release and bool(bug.since)
+            link = f"{_TRACKERS[server]}{bug.issue}"
+            yield KnownBug(server, bug.title, bug.harm, link, is_certain, _next_fix(build, bug.fixed_in))
+    for finding in shipped_findings().values():
+        if finding.component == server and not finding.fixed_in and not is_before(build.version, finding.since):
+            yield KnownBug(server, finding.title, finding.harm or "", finding.link, _has_finding(build, finding))
+
+
+def _may_lack_fix(build: Build, fixed_in: Sequence[str]) -> bool:
+    tested, fixes = numbers_of(build.version), list(map(numbers_of, fixed_in))
+    if not tested or is_before(build.version, fixed_in):
+        return True
+    if tested in fixes:
+        return build.may_precede_release
+    # The list does not say when master got a fix after the newest line had left it.
+    newest_line = _line(newest_patch(build))
+    return tested[:2] > newest_line and max(fixes) > (*newest_line, 0)
+
+
+def _next_fix(build: Build, fixed_in: Sequence[str]) -> str:
+    in_line = [each for each in fixed_in if _line(each) == _line(build.version)]
+    return max(in_line or fixed_in, key=numbers_of)
+
+
+def _has_finding(build: Build, finding: ShippedFinding) -> bool:
+    """Return whether a release is as new as one in which an open finding began, or one of its line that showed it."""
+    seen = [each for each in finding.seen if _line(each) == _line(build.version)]
+    follows_sighting = any(numbers_of(each) <= numbers_of(build.version) for each in seen)
+    return build.is_release and (bool(finding.since) or follows_sighting)
