@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import chain
 from operator import attrgetter
 from typing import Final
 
@@ -47,6 +48,8 @@ class LogCheck:
         self._stored: set[tuple[str, int]] = set()  # the key and start_ts of each commit record with its value
         self._lacks_value: set[tuple[str, int]] = set()
         self._long_values: set[tuple[str, int]] = set()
+        self._files: dict[str, Sequence[StoredRow]] = {}
+        self._overwritten: dict[tuple[str, int], str] = {}  # the file with which each write has vanished
         self._refuted: set[int] = set()  # the start_ts of each transaction with a reported row
         self._due: list[Version] = []  # unjudged, although the checkpoint of some range has passed them
         self._taken = 0  # of ``commits.versions``
@@ -78,7 +81,20 @@ class LogCheck:
                 f"The file {printable(flush.damage, 300)}. The metadata is {printable(flush.file)}."
             )
             self._report("log-backup-damaged-file", text, flush.time_ns)
+        if flush.file in self._files:
+            self._overwrite(flush)
+        else:
+            self._files[flush.file] = flush.rows
+            self._add(flush.rows)
         for row in flush.rows:
+            if (fault := self._fault_of(row)) and row.start_ts not in self._refuted:
+                self._refuted.add(row.start_ts)
+                committed = f", committed at {row.commit_ts}" if row.commit_ts else ""
+                text = f"the log backup has a {row.kind} of key {row.key} (start_ts {row.start_ts}{committed})"
+                self._report(fault[0], f"{text}, but {fault[1]}. The file is {printable(flush.file)}.", flush.time_ns)
+
+    def _add(self, rows: Iterable[StoredRow]) -> None:
+        for row in rows:
             write = row.key, row.start_ts
             if row.kind == "value":
                 self._long_values.add(write)
@@ -86,11 +102,23 @@ class LogCheck:
                 self._lacks_value.add(write)
             else:
                 self._stored.add(write)
-            if (fault := self._fault_of(row)) and row.start_ts not in self._refuted:
-                self._refuted.add(row.start_ts)
-                committed = f", committed at {row.commit_ts}" if row.commit_ts else ""
-                text = f"the log backup has a {row.kind} of key {row.key} (start_ts {row.start_ts}{committed})"
-                self._report(fault[0], f"{text}, but {fault[1]}. The file is {printable(flush.file)}.", flush.time_ns)
+
+    def _has(self, write: tuple[str, int]) -> bool:
+        return write in self._stored or (write in self._lacks_value and write in self._long_values)
+
+    def _overwrite(self, flush: Flushed) -> None:
+        """Forget the writes that only the earlier file had. The next checkpoint judges them, also a second time."""
+        earlier = {(row.key, row.start_ts) for row in self._files[flush.file]}
+        self._files[flush.file] = flush.rows
+        self._stored, self._lacks_value, self._long_values = set(), set(), set()
+        self._add(chain.from_iterable(self._files.values()))
+        lost = {write for write in earlier if not self._has(write)}
+        self._overwritten |= dict.fromkeys(lost, flush.file)
+        unjudged_or_missing = {*self._due, *self.missing}
+        passed = (each for each in self._commits.versions[: self._taken] if (each.key, each.start_ts) in lost)
+        again = [each for each in passed if each not in unjudged_or_missing]
+        self._due += again
+        self.judged -= len(again)
 
     def _fault_of(self, row: StoredRow) -> tuple[str, str] | None:
         """Return the anomaly of a row, and the objection. Long values of aborted transactions are no fault."""
@@ -119,6 +147,7 @@ class LogCheck:
         taken = max(self._taken, bisect_right(versions, max(span.ts for span in spans), key=COMMIT_TS))
         waiting, self._due, self._taken = self._due + versions[self._taken : taken], [], taken
         lacking: defaultdict[Span, list[Version]] = defaultdict(list)
+        lost: defaultdict[str, list[Version]] = defaultdict(list)
         for version in waiting:
             span = spans[bisect_right(spans, version.key, key=attrgetter("start")) - 1]
             if version.commit_ts > span.ts or not span.start <= version.key < span.end:
@@ -126,8 +155,10 @@ class LogCheck:
                 continue
             self.judged += 1
             write = version.key, version.start_ts
-            if write not in self._stored and not (write in self._lacks_value and write in self._long_values):
-                lacking[span].append(version)
+            if not self._has(write):
+                (lost[self._overwritten[write]] if write in self._overwritten else lacking[span]).append(version)
+        for file, writes in lost.items():
+            self._report_lost(file, writes, announced.time_ns)
         for span, writes in lacking.items():
             self._report_missing(span, writes, announced.time_ns)
         self._slowest = min(spans, key=_TS)
@@ -146,10 +177,18 @@ class LogCheck:
         )
         add_timed(self._found, MISSING, text, self.time_of(first.commit_ts), time_ns)
 
+    def _report_lost(self, file: str, writes: Sequence[Version], time_ns: int) -> None:
+        """Name no store: the record does not say which ones wrote the file, and the region may have moved since."""
+        self.missing += writes
+        text = (
+            f"the log backup has lost {count(len(writes), 'write')} below its checkpoint. A later flush overwrote the "
+            f"metadata {printable(file, 200)}. The first, {writes[0]}, is whole in no other file."
+        )
+        add_timed(self._found, MISSING, text, self.time_of(writes[0].commit_ts), time_ns)
+
     def stored_later(self) -> int:
         """Return how many of the missing writes a later flush has stored."""
-        whole = self._stored | (self._lacks_value & self._long_values)
-        return sum((each.key, each.start_ts) in whole for each in self.missing)
+        return sum(self._has((each.key, each.start_ts)) for each in self.missing)
 
     # Progress.
 

@@ -1,4 +1,4 @@
-"""Proves from a store's log why it has announced a checkpoint of the log backup too early."""
+"""Proves from a store's log, or from the name of a file, why the log backup lacks a write."""
 
 from __future__ import annotations
 
@@ -18,6 +18,8 @@ _DONE: Final = b"log backup flush done"
 _STARTED: Final = b"Welcome to TiKV"
 _QUEUED: Final = b"backup stream trigger flush task"
 _TAKEN: Final = b"min_ts prepared for flushing"
+_WITHOUT_TS: Final = b"[flush_ts=0]"
+_OVERWRITTEN_WITHOUT_TS: Final = f"overwrote the metadata {0:016X}-"  # the name begins with the flush's timestamp
 _LOGICAL_BITS: Final = 18  # of a timestamp; the others are milliseconds
 _TIMESTAMPS: Final = re.compile(r"It announced (\d{1,20}) .*?, commit_ts (\d{1,20})\)")
 
@@ -38,6 +40,18 @@ def committed_behind_queued_flush(anomaly: Anomaly, record: RunRecord) -> bool:
     announced, first_commit = map(int, found.groups())
     before_s = ((announced - first_commit) >> _LOGICAL_BITS) / 1000
     return _log_shows(anomaly, record, lambda log: before_s < _waited_s(log, announced))
+
+
+def overwrote_flush_without_timestamp(anomaly: Anomaly, _: RunRecord) -> bool:
+    """Return whether the missing writes were in an overwritten file whose flush had the timestamp 0: tikv#19267."""
+    return _OVERWRITTEN_WITHOUT_TS in anomaly.explanation
+
+
+def flushed_without_timestamp(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether that bug is possible. Another store can overwrite a file before the harness has read it."""
+    return overwrote_flush_without_timestamp(anomaly, record) or _log_shows(
+        anomaly, record, lambda log: any(_TAKEN in line and _WITHOUT_TS in line for line in log)
+    )
 
 
 def _log_shows(anomaly: Anomaly, record: RunRecord, is_shown: Callable[[Iterable[bytes]], bool]) -> bool:

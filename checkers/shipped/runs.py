@@ -11,7 +11,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.register.raw import DENIED_SWAP
-from quorumquake.checkers.shipped.log_backup import announced_retried_flush, committed_behind_queued_flush
+from quorumquake.checkers.shipped.log_backup import (
+    announced_retried_flush,
+    committed_behind_queued_flush,
+    flushed_without_timestamp,
+    overwrote_flush_without_timestamp,
+)
 from quorumquake.checkers.shipped.panics import lost_read_index, wrote_snapshot_to_full_disk
 from quorumquake.checkers.shipped.record import RunRecord, was_refused_in_retry
 from quorumquake.harness.core.known import Recognition, contains
@@ -40,6 +45,8 @@ def recognise_anomaly(anomaly: Anomaly, record: RunRecord, fixes: Fixes) -> Reco
             then = replace(finding, fixed_in=fixes.get(finding.id, finding.fixed_in))
             if label := then.match(record.versions[finding.component]):
                 return label
+    # Among equal symptoms, a bug that an upgrade would mend comes first.
+    similar.sort(key=lambda each: not (each.fixed_in and any(map(each.affects, record.versions[each.component]))))
     return next(filter(None, (each.resemblance(record.versions[each.component]) for each in similar)), None)
 
 
@@ -63,6 +70,8 @@ def _has_symptom(anomaly: Anomaly, record: RunRecord, finding: ShippedFinding) -
     if symptom.setting and record.settings and symptom.setting not in record.settings:
         return False
     if symptom.fault and not any(symptom.fault in f"{each.kind} {each.plan}" for each in record.faults):
+        return False
+    if finding.id in _SIGNS and not _SIGNS[finding.id](anomaly, record):
         return False
     return contains(" ".join([anomaly.explanation, *(anomaly.lines or ())]), symptom.text)
 
@@ -132,6 +141,8 @@ def _rolled_back_optimistic_primary(anomaly: Anomaly, record: RunRecord) -> bool
     return owners == {each.start_ts for each in prewrites} and not any(each.for_update_ts for each in prewrites)
 
 
+# The parts of symptoms that the list cannot express. They prove nothing.
+_SIGNS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {"overwritten-log-metadata": flushed_without_timestamp}
 _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
     FORGOTTEN_LOCK: _forgot_lock,
     "pd-manifest-lost": _lost_manifest_with_power,
@@ -142,5 +153,6 @@ _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
     "full-disk-snapshot-panic": wrote_snapshot_to_full_disk,
     "early-log-checkpoint": announced_retried_flush,
     "queued-flush": committed_behind_queued_flush,
+    "overwritten-log-metadata": overwrote_flush_without_timestamp,
     "unprotected-rollback": _rolled_back_optimistic_primary,
 }

@@ -74,7 +74,10 @@ class StoredRow(msgspec.Struct, array_like=True, gc=False):
 
 
 class Flushed(feed.Line):
-    """The storage has a new file of metadata, which names these rows. ``damage`` says why it lacks some."""
+    """The storage has a new file of metadata, which names these rows. ``damage`` says why it lacks some.
+
+    It replaces an earlier ``file`` of the same name.
+    """
 
     time_ns: int
     file: str

@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from quorumquake.checkers.shipped.backup_bugs import BACKUP_BUGS
 from quorumquake.checkers.shipped.feed_panics import FEED_PANICS
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.choices import (
@@ -24,6 +25,7 @@ from quorumquake.harness.core.shipped import Trials, shipped_findings
 from quorumquake.harness.outcomes.rounds import LeftOut
 
 _FEED: Final = "change-feed"
+_BACKUPS: Final = "backups"  # an option, and a theme
 _RUNS: Final[tuple[Trials, ...]] = ("runs",)
 _PROGRAMS: Final[tuple[Trials, ...]] = ("programs",)
 
@@ -42,6 +44,7 @@ class Trigger(NamedTuple):
         steps: the kinds of steps to leave out of programs.
         requests: the kinds of steps to leave out of programs of single requests.
         theme: the theme of a sort to leave out.
+        only_with: the bug can fail only a search with these options.
     """
 
     finding: str
@@ -54,6 +57,7 @@ class Trigger(NamedTuple):
     steps: tuple[str, ...] = ()
     requests: tuple[str, ...] = ()
     theme: str = ""
+    only_with: Mapping[str, Any] = {}
 
     def concerns(self, trials: Trials, workload: str) -> bool:
         """Return whether a round with these trials and this workload can have the trigger."""
@@ -72,6 +76,15 @@ TRIGGERS: Final = (
         )
         for name in FEED_PANICS
     ),
+    Trigger(
+        "kept-subscription",
+        "the change feed in workloads",
+        _RUNS,
+        {_FEED: (True,)},
+        {_FEED: False},
+        only_with={"leaks": "fail"},
+    ),
+    *(Trigger(name, _BACKUPS, _RUNS, {_BACKUPS: (True,)}, {_BACKUPS: False}, theme=_BACKUPS) for name in BACKUP_BUGS),
     Trigger(
         "unprotected-rollback",
         "optimistic transactions in workloads",
@@ -134,6 +147,8 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
     for trigger in TRIGGERS if given.get("only-new") else ():
         bug = shipped_findings()[trigger.finding]
         if not bug.is_expected_in(version) or (tally.workload and not trigger.concerns("runs", tally.workload)):
+            continue
+        if any(given.get(name) != value for name, value in trigger.only_with.items()):
             continue
         entry = LeftOut(trigger.what, bug.id, bug.title, bug.link, bug.fixed_in)
         if _is_asked_for(trigger, given, avoided):

@@ -8,6 +8,7 @@ from typing import Final
 
 from quorumquake.checkers.backups.checker import BackupChecker
 from quorumquake.checkers.kinds import BANK
+from quorumquake.checkers.shipped.backup_bugs import backup_bug_notes
 from quorumquake.cluster.api.backups import FLUSH_MS, RESOLVE_MS
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.commit_record.feature import RecordsCommits
@@ -48,6 +49,9 @@ class Backups(RecordsCommits):
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
         return AddedFaults((StorageFault.kind,) if options.backups else ())
+
+    def notes(self) -> list[str]:
+        return backup_bug_notes(self.spec.releases)
 
     def refuse(self, workload: Workload) -> None:
         from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check loads nothing of TiKV)

@@ -269,3 +269,58 @@ def test_a_commit_behind_a_queued_flush_is_another_bug(tmp_path, log, expected):
     record = RunRecord(history, {"TiKV": ["9.0.0-beta.2"]}, folder=RunFolder(tmp_path))
     label = recognise_anomaly(Anomaly(MISSING, [], text), record, {})
     assert (label.id, label.relation) == expected
+
+
+def label_on(version, anomaly, folder=None):
+    history = History.from_ops([Op(0, 0, 0, INVOKE, "read"), Op(0, 1, 0, OK, "read")])
+    label = recognise_anomaly(anomaly, RunRecord(history, {"TiKV": [version]}, folder=folder and RunFolder(folder)), {})
+    return label and (label.id, label.relation)
+
+
+def overwritten(record, name, *, entries_later=0, keeps_rows=False):
+    """Give the fullest file this name, and let a later flush write it again."""
+    first = max(of(record, Flushed), key=lambda each: len(each.rows))
+    first.file = name
+    record.insert(record.index(first) + 1 + entries_later, replace(first, rows=first.rows if keeps_rows else []))
+
+
+WITHOUT_PD = "0000000000000000-06A0000000000001-06A0000000000001-06A0000000000009.meta"
+
+
+@pytest.mark.parametrize("is_announced", [False, True])
+def test_the_writes_of_overwritten_metadata_are_missing_and_no_store_is_blamed(record, is_announced):
+    first = max(of(record, Flushed), key=lambda each: len(each.rows))
+    until_last = record.index(of(record, Announced)[-1]) - record.index(first) - 1
+    overwritten(record, WITHOUT_PD, entries_later=until_last if is_announced else 0)
+    (anomaly,) = judge(record).anomalies
+    assert (anomaly.name, WITHOUT_PD in anomaly.explanation, "kv" in anomaly.explanation) == (MISSING, True, False)
+    assert label_on("8.5.4", anomaly) == ("overwritten-log-metadata", "matches")
+    assert label_on("8.5.5", anomaly) == ("overwritten-log-metadata", "regression")
+
+
+def test_metadata_that_is_overwritten_with_a_timestamp_is_another_bug(record):
+    overwritten(record, WITHOUT_PD.replace("0", "1", 1))
+    assert label_on("8.5.4", judge(record).anomalies[0]) is None
+
+
+def test_metadata_that_is_written_again_with_its_rows_loses_nothing(record):
+    overwritten(record, WITHOUT_PD, keeps_rows=True)
+    assert judge(record).valid is True
+
+
+@pytest.mark.parametrize(
+    ("version", "flush_ts", "expected"),
+    [
+        ("8.5.4", 0, "overwritten-log-metadata"),
+        ("8.5.4", 471592564425228289, "early-log-checkpoint"),
+        ("8.5.5", 0, "early-log-checkpoint"),
+        ("7.5.1", 0, "checkpoint-during-flush"),
+        ("7.5.2", 0, "early-log-checkpoint"),
+        ("nightly", 0, "early-log-checkpoint"),
+    ],
+)
+def test_a_missing_write_without_a_proof_resembles_the_bug_of_its_release(tmp_path, version, flush_ts, expected):
+    (tmp_path / "logs").mkdir()
+    (tmp_path / "logs/kv4.log").write_text(f"{QUEUED.splitlines()[1]} [flush_ts={flush_ts}]\n")
+    anomaly = Anomaly(MISSING, [], "the store kv4 announced a checkpoint of the log backup")
+    assert label_on(version, anomaly, tmp_path) == (expected, "resembles")

@@ -40,7 +40,7 @@ def test_triggers_name_what_exists():
     for each in TRIGGERS:
         assert set(each.trials) <= set(shipped_findings()[each.finding].drawn_in)
         assert set(each.steps) <= KINDS
-        assert each.theme in ("", *OUTAGES)
+        assert each.theme in ("", "backups", *OUTAGES)
 
 
 def search(version, workload=None, rounds=60, **given):
@@ -101,6 +101,28 @@ def test_only_a_release_with_the_bug_loses_its_trigger(having, lacking, workload
 
     assert not triggers(having)
     assert triggers(lacking)
+
+
+@pytest.mark.parametrize(("version", "has_backups"), [("v7.5.1", False), ("v7.5.2", True), ("v8.5.4", True)])
+def test_a_release_whose_checkpoints_run_ahead_gets_no_round_with_backups(version, has_backups):
+    tally, _ = search(version, rounds=0)
+    tally.set_themes({"backups": ("backups",)})
+    said = " ".join(leave_out_triggers(tally))
+    assert (bool(tally.themes["backups"]), "tikv#16809" not in said) == (has_backups, has_backups)
+
+
+def test_a_search_with_backups_on_such_a_release_keeps_them_and_warns():
+    tally, said = search("v7.5.1", "bank", 3, backups=True)
+    assert drawn(tally, "backups") == {(True,)}
+    assert "ask for backups (tikv#16809" in said
+
+
+@pytest.mark.parametrize(
+    ("version", "leaks", "has_feed"), [("v8.1.2", "fail", False), ("v8.1.2", "report", True), ("v8.5.4", "fail", True)]
+)
+def test_a_release_that_keeps_subscriptions_loses_the_feed_only_if_leaks_fail(version, leaks, has_feed):
+    tally, said = search(version, "bank", 20, leaks=leaks)
+    assert ((True,) in drawn(tally, "change-feed"), "tikv#18245" not in said) == (has_feed, has_feed)
 
 
 def test_the_guide_does_not_wait_for_an_api_version_that_is_left_out():

@@ -4,6 +4,7 @@ import pytest
 
 from quorumquake.cluster import tikv_in_docker
 from quorumquake.cluster.tikv.store_setup import StoreSetup
+from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.rounds.choices import RAW, possible_workloads
 from quorumquake.harness.core.errors import QuorumquakeError
 from quorumquake.harness.run.clusters import needs_of, without_engine
@@ -22,6 +23,12 @@ def plan(monkeypatch):
 def test_the_storage_has_faults_only_with_backups(plan):
     assert "backup-storage" in {fault.kind for fault in plan(backups=True, time_limit=300).schedule.faults}
     assert "backup-storage" not in plan().spec.nemesis
+
+
+@pytest.mark.parametrize(("version", "is_warned"), [("v7.5.1", True), ("v7.5.2", False), ("nightly", False)])
+def test_a_release_with_known_bugs_of_backups_is_accepted_with_a_note(plan, capsys, version, is_warned):
+    announce_notes([], [plan(backups=True, nemesis="none", version=version).spec])
+    assert ("tikv#16809" in "".join(capsys.readouterr())) == is_warned
 
 
 def test_the_bound_of_the_checkpoint_holds_whatever_the_users_file_says(plan, tmp_path):

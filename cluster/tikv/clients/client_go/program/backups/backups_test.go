@@ -104,6 +104,19 @@ func TestOnlyPutsAndDeletesAreReadAndEachFileOnce(t *testing.T) {
 	}
 }
 
+func TestOverwrittenMetadataIsReadAgainAndARestoreLosesItsPieces(t *testing.T) {
+	log := logFiles{folder: t.TempDir()}
+	flush(t, log.folder, "first", record("a", 9, "D\x07"), slices.Clone)
+	log.readNew()
+	flush(t, log.folder, "other", record("b", 9, "D\x07"), slices.Clone)
+	os.Rename(filepath.Join(log.folder, metaFolder, "other.meta"), filepath.Join(log.folder, metaFolder, "first.meta"))
+	files, err := log.readNew()
+	want := []logFile{{Name: "first.meta", Rows: []logRow{{digestOf([]byte("b"), nil), "delete", 7, 9}}}}
+	if err != nil || !reflect.DeepEqual(files, want) || len(log.pieces) != 1 || log.pieces[0].path != "other" {
+		t.Fatal(files, log.pieces, err)
+	}
+}
+
 func TestAShortOrChangedFileIsDamaged(t *testing.T) {
 	log := logFiles{folder: t.TempDir()}
 	flush(t, log.folder, "short", record("a", 9, "D\x07"), func(data []byte) []byte { return data[1:] })
@@ -116,7 +129,7 @@ func TestAShortOrChangedFileIsDamaged(t *testing.T) {
 
 func TestARestoreTakesTheLongValuesFromBeforeItsBackupAndTheDeletesApart(t *testing.T) {
 	piece := func(path, family string, kind brpb.FileType, begin, from, to uint64) logPiece {
-		return logPiece{&brpb.DataFileInfo{Cf: family, Type: kind, MinBeginTsInDefaultCf: begin, MinTs: from, MaxTs: to}, path}
+		return logPiece{&brpb.DataFileInfo{Cf: family, Type: kind, MinBeginTsInDefaultCf: begin, MinTs: from, MaxTs: to}, path, ""}
 	}
 	log := logFiles{pieces: []logPiece{
 		piece("too old", writeFamily, brpb.FileType_Put, 1, 2, 10),

@@ -44,16 +44,18 @@ type logRow struct {
 type logPiece struct {
 	*brpb.DataFileInfo
 	path string
+	meta string // the name of the file that lists it
 }
 
 type logFiles struct {
 	folder string
 	mutex  sync.Mutex
-	seen   map[string]bool
+	seen   map[string]fs.FileInfo
 	pieces []logPiece
 }
 
-// readNew returns each file once. A store writes a flush's metadata last, and gives it its name when it is whole.
+// readNew returns each file once, and again if a flush has overwritten it. A store writes a flush's metadata last, and
+// gives it its name when it is whole.
 func (l *logFiles) readNew() (found []logFile, _ error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -62,18 +64,31 @@ func (l *logFiles) readNew() (found []logFile, _ error) {
 		return nil, err
 	}
 	if l.seen == nil {
-		l.seen = map[string]bool{}
+		l.seen = map[string]fs.FileInfo{}
 	}
 	for _, entry := range entries {
-		if name := entry.Name(); strings.HasSuffix(name, ".meta") && !l.seen[name] {
-			file, pieces, err := l.read(name)
-			if err != nil {
-				return found, fmt.Errorf("cannot read %s: %w", name, err)
-			}
-			l.seen[name] = true
-			l.pieces = append(l.pieces, pieces...)
-			found = append(found, file)
+		name := entry.Name()
+		if !strings.HasSuffix(name, ".meta") {
+			continue
 		}
+		now, err := entry.Info()
+		if err != nil {
+			return found, err
+		}
+		before, isOld := l.seen[name]
+		if isOld && os.SameFile(before, now) && before.ModTime().Equal(now.ModTime()) {
+			continue
+		}
+		file, pieces, err := l.read(name)
+		if err != nil {
+			return found, fmt.Errorf("cannot read %s: %w", name, err)
+		}
+		if isOld { // BR would not find the earlier pieces either
+			l.pieces = slices.DeleteFunc(l.pieces, func(each logPiece) bool { return each.meta == name })
+		}
+		l.seen[name] = now
+		l.pieces = append(l.pieces, pieces...)
+		found = append(found, file)
 	}
 	return found, nil
 }
@@ -94,7 +109,7 @@ func (l *logFiles) read(name string) (file logFile, pieces []logPiece, _ error) 
 			return file, nil, err
 		}
 		for _, info := range group.DataFilesInfo {
-			pieces = append(pieces, logPiece{info, group.Path})
+			pieces = append(pieces, logPiece{info, group.Path, name})
 			end := info.RangeOffset + info.RangeLength
 			if end > uint64(len(whole)) {
 				file.Damage = fmt.Sprintf("%s has only %d of %d bytes", group.Path, len(whole), end)
