@@ -13,7 +13,7 @@ from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.gist import after_gist
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.run.coverage import Coverage
-from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.text import count, duration, length
@@ -164,7 +164,7 @@ def _status(recognised: Recognition | None) -> str:
 
 def _add_warnings(screen: FirstScreen, results: Results) -> None:
     """Add everything else that qualifies the verdict."""
-    screen.notice("error", results.failure, 4)
+    screen.notice("stopped" if results.failure.startswith(EARLY_STOPS) else "error", results.failure, 4)
     screen.notice("origin", origin_words(results).strip())
     if results.interrupted:
         screen.notice("warning", "The run was interrupted; the verdict covers what it recorded.")

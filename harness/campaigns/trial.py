@@ -18,7 +18,7 @@ from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.findings import failure_finding, findings_of, reported_findings
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import ExitCode, UsageError, describe
+from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError, describe
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.op import WORKLOAD_ERROR
 from quorumquake.harness.core.verdict import code_of
@@ -85,7 +85,7 @@ class RunTrial(Trial):
         reads = compared_reads(finished.history, self.spec.zones, results) or {}
         facts = {} if self.spec.simulated else run_facts(finished.folder)
         versions = facts.get("database") or facts.get("versions", "")
-        text = finished.failure
+        text = "" if results.valid is False and finished.failure.startswith(EARLY_STOPS) else finished.failure
         if not text and results.anomalies():
             told = incident_summary(results) if incident_words(results) else ""
             text = f"{told} {first_finding(results)}".lstrip()

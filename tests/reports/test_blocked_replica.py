@@ -1,0 +1,152 @@
+"""Reports on stalls without an operation or an event, and on runs that the harness stopped early.
+
+blocked-replica.log is from a real store without tikv#19030. It had kept its removed replica of region 27, and refused
+one of region 2104 from 110 s on. One of these six lines is cut before the id of its region.
+"""
+
+import datetime as dt
+import re
+from pathlib import Path
+
+import pytest
+
+from quorumquake.checkers.progress.explain import explain
+from quorumquake.checkers.progress.stalls import Stall
+from quorumquake.harness.campaigns import trial
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import ENDED_EARLY, GAVE_UP, NOT_UNDONE, ExitCode
+from quorumquake.harness.core.probes import Attempt
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run.run import Finished
+from quorumquake.reports.html import render_report
+from quorumquake.reports.plots import NO_FIGURES
+from quorumquake.reports.run_screen import run_screen
+from quorumquake.reports.statistics import overview
+from quorumquake.reports.story.build import build_story
+from tests.reports import made
+
+LOG = Path(__file__).with_name("blocked-replica.log").read_text()
+ORIGIN = dt.datetime(2027, 1, 4, 5, 3, 55, tzinfo=dt.UTC)
+HISTORY = History.from_ops(made.bank_run(seconds=3).ops(), PlainEncoder())  # it ends long before the stall
+
+
+@pytest.fixture(autouse=True)
+def _no_figures(monkeypatch):
+    monkeypatch.setenv(NO_FIGURES, "1")
+
+
+def stall(kind="replica", start_s=111, node="kv1"):
+    attempt = Attempt(kind, 2104, node, node, "the store has no such replica")
+    found = Stall(start_s * SECOND, 175 * SECOND, attempt, proof=attempt)
+    text = f"stalled-{kind}: {explain(found, 64_000, [])}"
+    return Anomaly(f"stalled-{kind}", [], text, start_ns=found.start, end_ns=found.end)
+
+
+def results_with(anomaly, **changes):
+    verdict = Verdict("progress", False, [anomaly], {anomaly.name: 1})
+    return made.results(False, verdicts=[verdict], cluster="docker", **changes)
+
+
+def logged(text, *seconds):
+    return "".join(f"{ORIGIN + dt.timedelta(seconds=at):%Y-%m-%dT%H:%M:%S}Z {text}\n" for at in seconds)
+
+
+def story_of(path, anomaly, **logs):
+    folder = RunFolder(path)
+    folder.logs.mkdir()
+    folder.write_origin(int(ORIGIN.timestamp()) * SECOND)
+    for node, text in logs.items():
+        (folder.logs / f"{node}.log").write_text("".join(sorted(text.splitlines(keepends=True))))
+    return build_story(folder, results_with(anomaly), HISTORY)
+
+
+@pytest.mark.parametrize("kind", ["replica", "region", "key", "resolved-ts"])
+def test_the_story_quotes_the_repeated_reason_and_follows_the_region_that_it_names(tmp_path, kind):
+    noise = logged('[INFO] [raft.rs:1] ["starting a new election"] [region_id=2104]', *range(120, 140))
+    story = story_of(tmp_path, stall(kind), kv1=LOG + noise)
+    assert story.has_evidence
+    assert re.search(r'kv1 .*"msg is overlapped with exist region" 5 times.*region 27', story.observed[1])
+    followed = [step.what for step in story.steps if step.where == "region 27" and step.is_central]
+    assert "index 10" in followed[-2]
+    assert "removed" in followed[-1]
+    assert "removed replica of region 27" in story.inferred[0]
+    assert sum("msg is overlapped" in line.text for line in story.logs) == 2  # the first and the last
+    assert story.regions == [2104]  # `shrink` and the storm aim at it
+
+
+def test_a_replica_that_was_destroyed_is_not_said_to_be_kept(tmp_path):
+    story = story_of(tmp_path, stall(), kv1=LOG + logged('[INFO] ["peer destroy itself"] [region_id=27]', 2))
+    assert "region 27" in story.observed[1]
+    assert story.inferred == []
+
+
+def test_a_reason_that_ended_before_the_stall_is_not_quoted(tmp_path):
+    story = story_of(tmp_path, stall(start_s=150), kv1=LOG)
+    assert "overlapped" not in " ".join(story.observed)
+    assert "region 2104" in " ".join(story.missing)
+
+
+def test_the_region_is_found_at_the_end_of_a_long_line(tmp_path):
+    line = f'[INFO] ["region overlapped"] [snap="id: 2104 start_key: {"7" * 900}"] [exist="id: 27"] [region_id=2104]'
+    assert "region 27" in story_of(tmp_path, stall(), kv1=logged(line, 120, 121, 122)).observed[1]
+
+
+@pytest.mark.parametrize(
+    ("anomaly", "node", "line"),
+    [
+        (stall(), "kv2", '[ERROR] [snap.rs:1] ["failed to send snap"] [err="no \\"room\\""] [region_id=2104]'),
+        (stall(), "kv1", '[WARN] [store.rs:1] ["failed to write"] [err="no \\"room\\" start_key: 7171"]'),
+        (stall("timestamps", node="pd1"), "pd1", '[ERROR] [tso.go:1] ["failed to save"] [error="no \\"room\\""]'),
+        (
+            Anomaly("stalled-checkpoint", [], "the checkpoint stood.", start_ns=111 * SECOND, end_ns=175 * SECOND),
+            "kv2",
+            '[WARN] [errors.rs:1] ["backup stream meet error"] [err="no \\"room\\""]',
+        ),
+    ],
+    ids=["leader", "whole store", "PD", "log backup"],
+)
+def test_other_repeated_reasons_are_quoted_with_their_error(tmp_path, anomaly, node, line):
+    elsewhere = logged('[WARN] ["failed to flush"] [region_id=5]', *range(120, 130))
+    story = story_of(tmp_path, anomaly, **{node: logged(line, 120, 121, 122) + elsewhere})
+    assert story.has_evidence
+    assert re.search(rf'{node} .*no "room".* 3 times', story.observed[-1])
+    assert not re.search("7171|failed to flush", " ".join(story.observed))
+
+
+def test_a_replica_without_an_event_gets_those_of_the_other_replicas(tmp_path):
+    story = story_of(tmp_path, stall(), kv1="", kv2=logged('["became leader at term 6"] [region_id=2104]', 100))
+    assert [(step.who, step.what) for step in story.steps] == [("kv2", "became leader")]
+
+
+@pytest.mark.parametrize(
+    ("anomaly", "first_s", "last_s"),
+    [(stall(), 111, 175), (Anomaly("server-crash", [], "kv1 crashed", start_ns=SECOND, end_ns=SECOND), 1, 1)],
+)
+def test_the_picture_shows_an_anomaly_that_has_no_operations(anomaly, first_s, last_s):
+    page = render_report(results_with(anomaly), HISTORY)
+    (picture,) = re.findall(r'<svg[^>]*class="timeline".*?</svg>', page, re.DOTALL)
+    ticks = [float(each) for each in re.findall(r">([\d.]+) s</text>", picture)]
+    assert first_s - 15 < min(ticks) <= first_s + 10
+    assert last_s - 10 <= max(ticks) < last_s + 15
+    assert f">{anomaly.name}" in picture
+
+
+@pytest.mark.parametrize(("failure", "is_error"), [(GAVE_UP, False), (ENDED_EARLY, False), (NOT_UNDONE, True)])
+def test_an_early_stop_is_no_error(tmp_path, failure, is_error):
+    results = results_with(stall(), failure=f"{failure}: why")
+    folder = RunFolder(tmp_path)
+    (note,) = re.findall(r'<div class="note">(.*: why.*)</div>', render_report(results, HISTORY))
+    (line,) = re.findall(r".*: why", run_screen(results, overview(HISTORY), folder))
+    assert ("error" in note, "error" in line) == (is_error, is_error)
+
+
+def test_the_summary_of_a_trial_that_stopped_early_tells_the_anomaly(tmp_path, monkeypatch):
+    results = results_with(stall(), failure=GAVE_UP)
+    finished = Finished(RunFolder(tmp_path), results, HISTORY, ExitCode.ANOMALY, results.failure)
+    monkeypatch.setattr(trial, "plan_run", lambda spec: spec)
+    monkeypatch.setattr(trial, "run", lambda _: finished)
+    assert "region 2104" in trial.RunTrial(RunSpec.of(made.spec())).carry_out().summary
