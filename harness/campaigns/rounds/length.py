@@ -4,26 +4,37 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from statistics import median
+from statistics import median, median_low
 from typing import Final
 
 from quorumquake.harness.campaigns.rounds.sort import Sort
 from quorumquake.harness.campaigns.rounds.tally import Round
 
 _TESTING_PER_OVERHEAD: Final = 4  # so the overhead is a fifth of the time
-_FIRST_OVERHEAD_S: Final = 30.0  # the estimate until a round has been measured
+_FIRST_S: Final = 120  # until a round has ended
 _OVERHEAD_MARGIN: Final = 1.2  # the next cluster may start more slowly than the earlier ones
 SHORTEST_S: Final = 90  # a round needs time for several faults of each kind
-_LONGEST_S: Final = 600  # several rounds make up for one very slow start, such as one that pulled the images
+_LONGEST_S: Final = 600  # even a very slow machine must get to other sorts
 
 
 def next_length_s(rounds: Sequence[Round]) -> int:
-    """Return how long the next round must test, so that the overhead of all rounds is at most a fifth of their time."""
-    measured = [each.overhead_s for each in rounds if each.testing_s]
-    expected_s = _OVERHEAD_MARGIN * median(measured) if measured else _FIRST_OVERHEAD_S
-    overhead_s = sum(each.overhead_s for each in rounds) + expected_s
-    missing_s = _TESTING_PER_OVERHEAD * overhead_s - sum(each.testing_s for each in rounds)
-    return min(max(math.ceil(missing_s), SHORTEST_S), _LONGEST_S)
+    """Return how long the next round must test, so that the usual overhead is a fifth of its time.
+
+    No round makes up for a slow start, and it takes two of these to lengthen the rounds. So a build or a pull does not.
+    """
+    if not rounds:
+        return _FIRST_S
+    lengths = [_TESTING_PER_OVERHEAD * each.overhead_s for each in rounds if each.testing_s and not _may_build(each)]
+    return min(max(math.ceil(median_low([SHORTEST_S, *lengths])), SHORTEST_S), _LONGEST_S)
+
+
+def recurring_overhead_s(sort: Sort, ended: Round) -> float:
+    """Return the overhead of a round of this sort, without the builds and pulls that a first round may have had."""
+    return min(ended.overhead_s, sort.overhead_s) if _may_build(ended) else ended.overhead_s
+
+
+def _may_build(ended: Round) -> bool:
+    return ended.is_first_on_machine or ended.number == 1  # older tallies lack the mark
 
 
 def fits(sort: Sort, rounds: Sequence[Round], left_s: float, fixed_s: float | None) -> bool:
@@ -38,5 +49,5 @@ def length_within(sort: Sort, rounds: Sequence[Round], left_s: float, waiting: i
 
 
 def _overhead_s(sort: Sort, rounds: Sequence[Round]) -> float:
-    measured = [each.overhead_s for each in rounds if each.testing_s and each.recipe.sort == sort.name]
+    measured = [recurring_overhead_s(sort, each) for each in rounds if each.testing_s and each.recipe.sort == sort.name]
     return _OVERHEAD_MARGIN * median(measured or [sort.overhead_s])

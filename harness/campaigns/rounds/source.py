@@ -75,6 +75,7 @@ class Rounds(Source[RoundResult]):
         self._drawn = 0
         self._running: dict[int, Round] = {}  # as they are planned, by their places in the loop
         self._failed_starts: Counter[Worker] = Counter()
+        self._prepared: set[str] = set()  # the addresses of the machines on which a round has tested
         self._add_failpoints()  # a resumed search knows its build already
 
     def draw(self, worker: Worker) -> Callable[[], RoundResult] | None:
@@ -110,6 +111,9 @@ class Rounds(Source[RoundResult]):
         ended = outcome.ended
         if ended.code == ExitCode.INTERRUPTED:
             return Counted.NOT
+        ended.is_first_on_machine = worker.address not in self._prepared
+        if ended.testing_s:
+            self._prepared.add(worker.address)
         has_begun = ended.code != ExitCode.ENVIRONMENT or outcome.archive  # without servers it says nothing on TiKV
         if has_begun:
             self._record(outcome)

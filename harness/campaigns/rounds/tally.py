@@ -72,6 +72,8 @@ class Round(msgspec.Struct):
         rule_checks: how many cases of the rules these have decided.
         states: what the stores did (``states.py``), without what was already common in this search.
         has_failpoints: whether its stores were built with failpoints.
+        is_first_on_machine: no round had tested on its machine since the search began or resumed. So its overhead may
+            include builds and pulls.
     """
 
     number: int
@@ -90,6 +92,7 @@ class Round(msgspec.Struct):
     rule_checks: Count = 0
     states: list[str] = []
     has_failpoints: bool = False
+    is_first_on_machine: bool = False
 
     def __post_init__(self) -> None:
         """Name the sort of a round from an older tally."""

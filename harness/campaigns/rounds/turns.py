@@ -8,7 +8,7 @@ from statistics import fmean
 
 from quorumquake.harness.campaigns.rounds.groups import Key, anomaly_groups
 from quorumquake.harness.campaigns.rounds.guide import Guide
-from quorumquake.harness.campaigns.rounds.length import SHORTEST_S
+from quorumquake.harness.campaigns.rounds.length import SHORTEST_S, recurring_overhead_s
 from quorumquake.harness.campaigns.rounds.sort import Sort
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 
@@ -29,7 +29,7 @@ def _furthest_behind(sorts: Sequence[Sort], tally: RoundsTally, guide: Guide) ->
     states miss much: a race reaches no new one, and programs record few.
     """
     rounds = {sort: [each for each in tally.rounds if each.recipe.sort == sort.name] for sort in sorts}
-    cost_s = {sort: fmean(list(map(_cost_s, own)) or [SHORTEST_S]) for sort, own in rounds.items()}
+    cost_s = {sort: fmean([_cost_s(sort, each) for each in own] or [SHORTEST_S]) for sort, own in rounds.items()}
     reach = {sort: fmean(list(map(guide.worth, own)) or [0]) / cost_s[sort] for sort, own in rounds.items()}
     usual = fmean(reach.values()) or 1
     free = _fruitful(tally.rounds)
@@ -40,9 +40,9 @@ def _furthest_behind(sorts: Sequence[Sort], tally: RoundsTally, guide: Guide) ->
     return min(sorts, key=used)
 
 
-def _cost_s(ended: Round) -> float:
+def _cost_s(sort: Sort, ended: Round) -> float:
     """Return the time of a round. One that fails at once must not make its sort look cheap."""
-    return max(ended.testing_s + ended.overhead_s, 0 if ended.has_verdict else SHORTEST_S, 1)
+    return max(ended.testing_s + recurring_overhead_s(sort, ended), 0 if ended.has_verdict else SHORTEST_S, 1)
 
 
 def _fruitful(rounds: Sequence[Round]) -> Counter[str]:

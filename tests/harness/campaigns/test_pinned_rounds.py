@@ -124,25 +124,25 @@ def _released_sorts_without_engine(monkeypatch):
 
 
 def test_a_seed_draws_the_same_rounds(tmp_path):
-    assert drawn_digest("plain", [0], tmp_path) == "b7984424c464"
+    assert drawn_digest("plain", [0], tmp_path) == "b8c6d6abf1da"
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "expected"),
     {
-        "plain": "6953865eaa16",
-        "three machines": "423550f3741a",
-        "a corpus": "9d868c9d1584",
-        "only new": "b0dba105e4a9",
-        "a workload": "eecf5639e3f4",
-        "raw": "b4c25701d7c6",
-        "a fixed mode": "48cb453a3bda",
+        "plain": "133d653bb4bd",
+        "three machines": "661171ec7356",
+        "a corpus": "0409dc60160c",
+        "only new": "0a1984d666aa",
+        "a workload": "9ecda66398f7",
+        "raw": "24b2481b0b71",
+        "a fixed mode": "a99448c98481",
         "only outages": "c7772ffcd1d5",
         "outages and kills": "18c5d5a337e7",
-        "no outages": "376d3c1bb783",
-        "a topology": "197a2f539038",
-        "an old release": "be876480c10b",
+        "no outages": "4f5997c79585",
+        "a topology": "9d8ba522f474",
+        "an old release": "dc749dc09bf1",
     }.items(),
 )
 def test_many_seeds_draw_the_same_rounds(tmp_path, name, expected):
@@ -153,15 +153,15 @@ def test_many_seeds_draw_the_same_rounds(tmp_path, name, expected):
 @pytest.mark.parametrize(
     ("name", "expected"),
     {
-        "plain": "3612852423ea",
-        "only new": "85e7934b6ea9",
-        "a workload": "4c08bbbb0ad2",
-        "raw": "e78a487d665d",
-        "a fixed mode": "1a2e368c7604",
+        "plain": "c606cdeae7ef",
+        "only new": "7a23669d2f43",
+        "a workload": "c71e70d0cf4b",
+        "raw": "8b801bf3bc37",
+        "a fixed mode": "a1c10c0cabe7",
         "only outages": "e828c59b9ee5",
         "outages and kills": "a43bf0988e7f",
-        "a topology": "479ee61ec37d",
-        "an old release": "4e48dc4b0deb",
+        "a topology": "6debd04351ee",
+        "an old release": "809d226ade9e",
     }.items(),
 )
 def test_the_rounds_have_the_same_runs_and_programs(tmp_path, monkeypatch, name, expected):

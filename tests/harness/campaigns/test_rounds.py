@@ -181,12 +181,14 @@ def test_a_trigger_is_a_state_of_its_own():
     assert len(states) == 3
 
 
-@pytest.mark.parametrize("overheads", [[10] * 3, [25, 35, 28, 33, 30], [70] * 3, [300, 30, 30, 30, 30]])
-def test_the_overhead_is_at_most_a_fifth(overheads):
+@pytest.mark.parametrize("overheads", [[10] * 4, [25, 35, 28, 33, 30], [70] * 4, [300, 30, 30, 30, 30]])
+def test_the_usual_overhead_becomes_a_fifth_and_no_round_makes_up_for_earlier_ones(overheads):
     rounds = []
-    for overhead_s in overheads:
-        rounds.append(Round(1, BANK, ExitCode.VALID, testing_s=next_length_s(rounds), overhead_s=overhead_s))
-    assert 0.09 < sum(overheads) / sum(each.testing_s + each.overhead_s for each in rounds) <= 0.2
+    for number, overhead_s in enumerate(overheads, start=1):
+        rounds.append(Round(number, BANK, ExitCode.VALID, testing_s=next_length_s(rounds), overhead_s=overhead_s))
+    usual_s = overheads[-1]
+    assert 0.09 < usual_s / (usual_s + next_length_s(rounds)) <= 0.2
+    assert max(each.testing_s for each in rounds) <= max(120, 5 * usual_s)
 
 
 def crash(region, line):
@@ -280,7 +282,9 @@ def test_traits_that_chance_explains_are_not_listed():
 def test_a_continued_search_draws_what_an_unbroken_one_does(tmp_path):
     machines = [Scripted(with_bug)]
     whole = searched(tmp_path, machines, {"runs": 12})
-    assert searched(tmp_path, machines, {"runs": 7}, searched(tmp_path, machines, {"runs": 5})) == whole
+    continued = searched(tmp_path, machines, {"runs": 7}, searched(tmp_path, machines, {"runs": 5}))
+    whole.rounds[5].is_first_on_machine = True
+    assert continued == whole
 
 
 def test_a_search_ends_at_its_first_anomaly_or_at_its_time_limit(tmp_path):

@@ -6,8 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from quorumquake.harness.campaigns.rounds import source
+from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
 from quorumquake.harness.campaigns.rounds.draw import draw_sample
+from quorumquake.harness.campaigns.rounds.length import fits, next_length_s
 from quorumquake.harness.campaigns.rounds.one_round import RoundResult
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.sorts.backups import WithBackups
@@ -68,6 +70,38 @@ def test_ten_minutes_have_the_best_sorts_and_name_the_others(search, tmp_path):
     summary = summarise_search(tmp_path, tally, ExitCode.VALID)
     assert summary.untried == ["outages", "other workloads"]
     assert "no round had outages or other workloads" in rounds_text(summary)
+
+
+@pytest.mark.parametrize("slow", [{1: 125}, {1: 400}, {2: 125}, {1: 125, 2: 60}, {6: 90}])
+def test_a_build_or_a_pull_lengthens_no_round(search, slow):
+    def prepare(ended):
+        ended.overhead_s = slow.get(ended.number, ended.overhead_s)
+
+    usual, prepared = (search(3000, change, overhead_s=20)[0].rounds[:8] for change in (lambda _: None, prepare))
+    assert [each.testing_s for each in prepared] == [each.testing_s for each in usual]
+
+
+def test_a_build_does_not_count_as_a_cost_of_the_first_sort(search):
+    def build(ended):
+        ended.overhead_s += 400 * (ended.number == 1)
+
+    usual, built = search(1200, overhead_s=35)[0], search(1600, build, overhead_s=35)[0]
+    assert sorts_in(built)[: len(usual.rounds)] == sorts_in(usual)
+    assert fits(sort_of(built.rounds[0].recipe), built.rounds[:1], 120, None)
+
+
+@pytest.mark.parametrize("machines", [["a", "b", "c"], [""] * 3], ids=["three machines", "resumed twice"])
+def test_the_first_round_of_each_machine_and_each_start_may_build(tmp_path, machines):
+    tally = RoundsTally(1, None, {}, nemeses=usual_nemeses())
+    for place, address in enumerate(machines):
+        if not address or not place:
+            rounds = source.Rounds(tmp_path, tally, None, ())
+        worker = Scripted(None)
+        worker.address = address
+        order = rounds.draw(worker).args[0]
+        ended = Round(order.number, order.recipe, ExitCode.VALID, [], order.length_s, 125)
+        rounds.record(place if address else 0, RoundResult(ended), worker)
+    assert next_length_s(tally.rounds) == 90
 
 
 @pytest.mark.parametrize(("limit_s", "lengths"), [(1, [200]), (500, [200, 200])])
