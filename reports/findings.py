@@ -10,27 +10,41 @@ from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.outcomes.known import KnownEntry
 from quorumquake.harness.outcomes.listed import ListedFinding, new_first
 from quorumquake.reports.advice import advice_on
-from quorumquake.reports.first_screen import FirstScreen
+from quorumquake.reports.first_screen import FirstScreen, fit
 from quorumquake.reports.text_page import Page
 
 _WIDTH: Final = 68  # of a line beside its status, on a terminal of 80 columns
+_LINES: Final = 2  # of a finding
 
 
 def add_finding_lines(page: Page, findings: Sequence[ListedFinding]) -> None:
-    """Add one line for each finding, new ones first, and a second one that names the known bug which it is like."""
+    """Add a sentence for each finding, new ones first, and a line that names the known bug which it is like."""
     for each in new_first(findings):
-        page.verbatim(each.status, f"{printable(each.title, _WIDTH - len(each.where) - 2)}, {each.where}")
+        for number, line in enumerate(_lines(each.sentence, each.extent, _LINES)):
+            page.verbatim("" if number else each.status, line)
         if each.finding.recognised and not each.is_accepted:
             page.verbatim("", printable(each.finding.recognised.brief, _WIDTH))
 
 
 def add_finding_notices(screen: FirstScreen, findings: Sequence[ListedFinding]) -> None:
-    """Add one line for each finding that is not accepted, new ones first."""
+    """Add a sentence for each finding that is not accepted, new ones first."""
     for each in new_first(findings):
         if not each.is_accepted:
             like = f"; {each.finding.recognised.brief}" if each.finding.recognised else ""
             reported = ", only reported" if each.finding.only_reported else ""
-            screen.notice(each.status, f"{each.title}, {each.where}{reported}{like}", 2)
+            most = _LINES + bool(like and each.status == "new")  # a resemblance must not crowd out what is new
+            for number, line in enumerate(_lines(each.sentence, f"{each.extent}{reported}{like}", most)):
+                screen.notice("" if number else each.status, line, 1)
+
+
+def _lines(sentence: str, remark: str, most: int) -> list[str]:
+    """Fit a sentence and a remark in brackets into ``most`` lines. A very long remark gets more, and is not cut."""
+    ending = printable(f"({remark})", 3 * _WIDTH)
+    if len(whole := fit(f"{sentence} {ending}", _WIDTH, most + 1)) <= most:
+        return whole
+    if len(ending) > _WIDTH:
+        return [*fit(sentence, _WIDTH, most - 1), *fit(ending, _WIDTH, 4)]
+    return fit(sentence, _WIDTH, most, ending)
 
 
 def add_leading_finding(screen: FirstScreen, findings: Sequence[ListedFinding], code: ExitCode) -> None:

@@ -1,4 +1,4 @@
-"""The short end of a run or a search: 15 lines of 80 columns, and one more for each finding and warning."""
+"""The short end of a run or a search: 15 lines of 80 columns, and more for each finding and warning."""
 
 from __future__ import annotations
 
@@ -96,6 +96,7 @@ class FirstScreen:
         for entry in self._of("incident"):
             entry.lines = min(entry.most, entry.lines + self._incident_lines_left())
         spare = _LINES - len(self._headline) - len(self._of("fact", "verbatim")) - 2  # a blank line, and the last one
+        spare -= sum(not each.name for each in self._of("notice"))  # these continue the sentence on a finding
         for entry in (*self._of("notice"), *self._of("fact"), *self._of("optional")):
             more = max(min(entry.most - entry.lines, spare), 0)
             entry.lines += more

@@ -26,7 +26,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.harness.outcomes.known import entries_of
-from quorumquake.harness.outcomes.listed import new_first
+from quorumquake.harness.outcomes.listed import list_order, new_first
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports.findings import add_finding_lines, add_finding_notices, add_known_notices, add_leading_finding
 from quorumquake.reports.first_screen import FirstScreen, fault_totals, some_of
@@ -145,12 +145,12 @@ def _event(event: FeedEvent) -> str:
 
 
 def fuzz_headline(result: FuzzResult) -> str:
-    """Return the verdict. After an anomaly, it also names the first one, and the call or the panic that showed it."""
+    """Return the verdict. After an anomaly, it also names the first one, or its panic."""
     causes = [each for each in new_first(result.listed()) if each.code == ExitCode.ANOMALY]
     causes = [each for each in causes if each.finding.name != CHANGE]
     if result.exit_code != ExitCode.ANOMALY or not causes:
         return result.headline
-    return f"{result.headline} ({printable(causes[0].title.partition(' [')[0], _TITLE)})"
+    return f"{result.headline} ({printable(causes[0].label, _TITLE)})"
 
 
 def fuzz_text(result: FuzzResult, *, can_resume: bool = False, details: bool = False) -> str:
@@ -227,7 +227,8 @@ def _access_options(words: list[str]) -> list[str]:
 
 
 def _new_first(result: FuzzResult) -> list[FuzzFinding]:
-    return sorted(result.findings, key=lambda each: (bool(each.known), each.anomaly == CHANGE, bool(each.match)))
+    ordered = [result.findings[at] for at in list_order(result.listed()) if at < len(result.findings)]
+    return sorted(ordered, key=lambda each: (bool(each.known), each.anomaly == CHANGE))
 
 
 def render_fuzz(result: FuzzResult) -> str:

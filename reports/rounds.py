@@ -12,7 +12,7 @@ from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
 from quorumquake.harness.outcomes.known import KnownEntry
-from quorumquake.harness.outcomes.listed import ListedFinding
+from quorumquake.harness.outcomes.listed import ListedFinding, list_order
 from quorumquake.harness.outcomes.rounds import RoundsFinding, RoundsSummary, SharedTrait
 from quorumquake.harness.outcomes.trial import verdict_counts
 from quorumquake.reports.findings import add_finding_lines, add_finding_notices, add_known_notices, add_leading_finding
@@ -29,7 +29,7 @@ def round_numbers(numbers: list[int]) -> str:
 
 def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     """Return the verdict of a search, its findings including the accepted ones, and what it has tested."""
-    ranked = sorted(summary.findings, key=lambda each: each.listed().rank)
+    ranked = _new_first(summary)
     verdicts = verdict_counts(summary.verdicts, [each.name for each in ranked if each.code == ExitCode.ANOMALY])
     headline = f"{count(summary.rounds, 'round')} in Docker: {verdicts}" if summary.rounds else "No round has ended"
     findings = [each.listed() for each in summary.findings] + [_accepted(each) for each in summary.known if each.covers]
@@ -51,6 +51,10 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     return SearchOverview(
         summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known, summary.progress, notes
     )
+
+
+def _new_first(summary: RoundsSummary) -> list[RoundsFinding]:
+    return [summary.findings[at] for at in list_order([each.listed() for each in summary.findings])]
 
 
 def _untried(summary: RoundsSummary) -> str:
@@ -127,7 +131,7 @@ def _in_full(summary: RoundsSummary) -> str:
     page = Page()
     page.verdict(f"{overview.headline} (exit code {int(summary.exit_code)})", summary.exit_code)
     add_finding_lines(page, overview.findings)
-    for finding in sorted(summary.findings, key=lambda each: each.listed().rank):
+    for finding in _new_first(summary):
         page.blank()
         _add_finding(page, finding)
     page.blank()

@@ -4,26 +4,28 @@ from __future__ import annotations
 
 import contextlib
 import shlex
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from quorumquake.checkers.run.server_exits import CRASH
 from quorumquake.checkers.shipped.feed_panics import feed_panic_notes
 from quorumquake.harness.campaigns.folders import open_anomalies
 from quorumquake.harness.campaigns.fuzz.tally import read_result
 from quorumquake.harness.campaigns.tally import RUNS_IN_MEMORY, kind_of_search, search_folder_at
+from quorumquake.harness.check.findings import finding_of
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, read_if_sound, write_whole
 from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.reports.bug_report.announce import Announcer, say_wrapped
 from quorumquake.reports.bug_report.archive import ARCHIVE, pack_run
 from quorumquake.reports.bug_report.clean_copy import SHRUNK_SCENARIO, CleanCopy
 from quorumquake.reports.bug_report.facts import issue_facts
@@ -31,7 +33,7 @@ from quorumquake.reports.bug_report.known_bugs import known_advice
 from quorumquake.reports.bug_report.markdown import IssueFacts, issue_text
 from quorumquake.reports.bug_report.program import program_anomaly, program_facts, program_tracker
 from quorumquake.reports.bug_report.trackers import TIKV, Tracker, tracker_of
-from quorumquake.reports.console import say, show
+from quorumquake.reports.console import say
 from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
 from quorumquake.reports.index import find_runs
 from quorumquake.reports.run_facts import store_versions
@@ -41,7 +43,21 @@ from quorumquake.reports.wording import leading_anomaly
 
 ISSUE: Final = "bug-report.md"
 _NOT_REAL: Final = "a bug report is for a run on a real TiKV, not on the simulation, SQL or a service"
+_CLUSTER_HIDDEN: Final = (
+    "your cluster's logs, settings and bounds of regions are left out; --with-cluster-details adds them"
+)
+_NOT_SENT: Final = (
+    "nothing was sent. Read both files before you publish them: they have the names and addresses of the servers"
+)
 _NAMED_RUNS: Final = 5  # in an error, at most
+
+
+class _Written(NamedTuple):
+    """A report whose files are written. ``advice`` says where to file it."""
+
+    finding: Finding
+    facts: IssueFacts
+    advice: list[str]
 
 
 def write_bug_report(target: str, out: Path | None, *, with_cluster_details: bool) -> ExitCode:
@@ -55,22 +71,20 @@ def write_bug_report(target: str, out: Path | None, *, with_cluster_details: boo
     """
     search = search_folder_at(Path(target))
     folders = _folders_of_findings(search, Path(target)) if search else [_folder_of_run(Path(target))]
+    announcer = Announcer(len(folders))
     hid_cluster = False
     for number, folder in enumerate(folders, start=1):
         place = folder if out is None else out if len(folders) == 1 else out / f"finding-{number}"
         report = _report_programs if search_folder_at(folder) else _report_run
         try:
-            advice, hides_cluster = report(folder, place, with_cluster_details=with_cluster_details)
+            written = report(folder, place, announcer, with_cluster_details=with_cluster_details)
         except OSError as error:
             raise EnvironmentFailure(f"cannot write to {place}: {error.strerror}; choose a folder with --out") from None
-        hid_cluster |= hides_cluster
-        show(f"{place / ISSUE}\n{place / ARCHIVE}")
-        sys.stdout.flush()  # the advice belongs below its files
-        for sentence in advice:
-            say(sentence)
+        hid_cluster |= written.facts.hides_cluster
+        announcer.announce(written.finding, written.facts.short_title, [place / ISSUE, place / ARCHIVE], written.advice)
     if hid_cluster:
-        say("your cluster's logs, settings and bounds of regions are left out; --with-cluster-details adds them")
-    say("nothing was sent. Read both files before you publish them: they have the names and addresses of the servers")
+        say_wrapped(_CLUSTER_HIDDEN)
+    say_wrapped(_NOT_SENT)
     return ExitCode.VALID
 
 
@@ -105,9 +119,10 @@ def _folders_of_findings(search: Path, target: Path) -> list[Path]:
     kept = [each for each in findings if each.folder and Path(each.folder).is_dir()]
     if not kept:
         raise UsageError(f"{search} no longer has the folders of its findings")
-    for each in findings:
-        if each not in kept:
-            say(f"no report on {printable(each.title)}: its folder is missing")
+    if missing := [each for each in findings if each not in kept]:
+        for each in missing:
+            say_wrapped(f"no report on {printable(each.label)}: its folder is missing")
+        say("")
     return list(dict.fromkeys(Path(each.folder) for each in kept))
 
 
@@ -118,7 +133,7 @@ def _clean_copy(source: RunFolder, out: Path, *, hides_cluster: bool) -> Iterato
         yield CleanCopy(source, Path(scratch, source.path.resolve().name), hides_cluster=hides_cluster)
 
 
-def _report_programs(folder: Path, out: Path, *, with_cluster_details: bool) -> tuple[list[str], bool]:
+def _report_programs(folder: Path, out: Path, announcer: Announcer, *, with_cluster_details: bool) -> _Written:
     """Report the finding of ``fuzz`` in this folder, or in the folder of ``fuzz`` itself the crashes without one."""
     source = search_folder_at(folder) or folder
     result = read_result(source)
@@ -127,15 +142,12 @@ def _report_programs(folder: Path, out: Path, *, with_cluster_details: bool) -> 
         raise UsageError(f"{folder} is not the folder of a finding of fuzz")
     hides_cluster = not parse_cluster(result.cluster).owned and not with_cluster_details
     tracker = program_tracker(result, finding)
-    facts = program_facts(result, finding, hides_cluster=hides_cluster)
+    facts = announcer.with_own_title(program_facts(result, finding, hides_cluster=hides_cluster))
     with _clean_copy(RunFolder(source), out, hides_cluster=hides_cluster) as copy:
         copy.fill_from_fuzz(folder.name if finding else "")
         _write_files(copy, facts, None, tracker, out)
-    return [*known_advice([program_anomaly(finding)]), *_filing_advice(tracker, facts)], hides_cluster
-
-
-def _filing_advice(tracker: Tracker, facts: IssueFacts) -> list[str]:
-    return [tracker.advice(), f"suggested title: {facts.short_title}"]
+    about = finding.listed_as() if finding else Finding(CRASH, "", result.loose_crashes()[0])
+    return _Written(about, facts, [*known_advice([program_anomaly(finding)]), tracker.advice()])
 
 
 def _write_files(copy: CleanCopy, facts: IssueFacts, story: Story | None, tracker: Tracker, out: Path) -> None:
@@ -144,8 +156,8 @@ def _write_files(copy: CleanCopy, facts: IssueFacts, story: Story | None, tracke
     write_whole(out / ISSUE, issue_text(facts, story, packed, copy.left_out, tracker.headings).encode())
 
 
-def _report_run(folder: Path, out: Path, *, with_cluster_details: bool) -> tuple[list[str], bool]:
-    """Report a run. Return advice on where to file the report, and whether it hides the cluster's details."""
+def _report_run(folder: Path, out: Path, announcer: Announcer, *, with_cluster_details: bool) -> _Written:
+    """Report the leading anomaly of a run."""
     source = RunFolder(folder)
     spec = read_spec(source)
     results = read_results(source)
@@ -158,7 +170,7 @@ def _report_run(folder: Path, out: Path, *, with_cluster_details: bool) -> tuple
     hides_cluster = not spec.cluster_choice.owned and not with_cluster_details
     with _clean_copy(source, out, hides_cluster=hides_cluster) as copy:
         copy.fill(invalid_epochs(results)[:REPORTED], has_broken_rule=bool(results.broken_rules()))
-        return _write_from_copy(copy, spec, out, results, _description(source)), hides_cluster
+        return _write_from_copy(copy, spec, out, results, _description(source), announcer=announcer)
 
 
 def _description(folder: RunFolder) -> dict[str, Any]:
@@ -166,8 +178,10 @@ def _description(folder: RunFolder) -> dict[str, Any]:
     return found if isinstance(found, dict) else {}
 
 
-def _write_from_copy(copy: CleanCopy, spec: RunSpec, out: Path, whole: Results, cluster: dict[str, Any]) -> list[str]:
-    """Write both files, and return advice on where to file them. Only that advice uses the uncleaned ``whole``."""
+def _write_from_copy(
+    copy: CleanCopy, spec: RunSpec, out: Path, whole: Results, cluster: dict[str, Any], *, announcer: Announcer
+) -> _Written:
+    """Write both files. Only the advice on where to file them uses the uncleaned ``whole``."""
     for name in (SPEC, RESULTS):
         if name in copy.left_out:
             raise UsageError(f"a bug report needs the run's {name}, and cannot use it: {copy.left_out[name]}")
@@ -176,17 +190,18 @@ def _write_from_copy(copy: CleanCopy, spec: RunSpec, out: Path, whole: Results, 
     position = results.anomalies().index(leading_anomaly(results)) if results.anomalies() else 0
     anomaly, cleaned = ((each.anomalies() or each.only_reported())[position] for each in (whole, results))
     tracker = tracker_of(whole, anomaly, spec.library.name if spec.library else spec.client, cluster)
-    facts = issue_facts(copy, spec, results, cleaned)
+    facts = announcer.with_own_title(issue_facts(copy, spec, results, cleaned))
     if facts.shrunk:
         copy.add(SHRUNK_SCENARIO, facts.shrunk.scenario)
     _write_files(copy, facts, None if anomaly.rule else story, tracker, out)
     may_be_known = spec.change_feed and anomaly.name == CRASH and tracker.project == TIKV.project
     known = feed_panic_notes(store_versions(cluster.get("stores"))) if may_be_known else []
-    return [
+    advice = [
         *known_advice([anomaly, *whole.anomalies(), *whole.only_reported()]),
         *(f"compare the panic first: {note}" for note in known),
-        *_filing_advice(tracker, facts),
+        tracker.advice(),
     ]
+    return _Written(finding_of(cleaned), facts, advice)
 
 
 def _report_copy(copy: CleanCopy, spec: RunSpec, results: Results) -> Story | None:

@@ -43,6 +43,7 @@ class Finding(msgspec.Struct, frozen=True):
         cluster_options: the options that ``fuzz`` needs for that.
         recognised: the bug of docs/findings.md that it matches or resembles.
         only_reported: it is a broken rule or a leak that does not count for the verdict.
+        steps: the length of its program; 0 if it has none, or comes from an older tally.
     """
 
     name: str
@@ -52,6 +53,7 @@ class Finding(msgspec.Struct, frozen=True):
     cluster_options: tuple[str, ...] = ()
     recognised: Recognition | None = None
     only_reported: bool = False
+    steps: int = 0
 
     @property
     def match(self) -> str:

@@ -97,8 +97,10 @@ class FuzzFinding(msgspec.Struct):
         explanation = self.violation.explanation
         signature = crash_signature(explanation) if self.anomaly == CRASH else self.signature
         program = f"{Path(self.folder).name}/program.json"
-        options = tuple(cluster_options)
-        return Finding(self.anomaly, signature, explanation, program, options, self.recognised, self.is_only_reported)
+        options, steps = tuple(cluster_options), len(self.trace.program.steps)
+        return Finding(
+            self.anomaly, signature, explanation, program, options, self.recognised, self.is_only_reported, steps
+        )
 
     @property
     def is_only_reported(self) -> bool:

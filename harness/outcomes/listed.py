@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.checkers.incidents.gist import gist
+from quorumquake.checkers.requests.judge import CHANGE
+from quorumquake.checkers.rules.catalogue import RULES
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
+from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding, crash_signature
 from quorumquake.harness.core.rules import BROKEN_RULE
+from quorumquake.harness.core.text import count, lower_first
+from quorumquake.harness.core.verdict import Anomaly
 
 _STATUSES: Final = ("new", FAILED, UNKNOWN, "known", "accepted")  # in the order of the list
 _PLACE: Final = re.compile(r"(.*) \[location=(?:.*/)?(.*)\]")
+_PLAIN_START: Final = re.compile(r"[A-Z][a-z]* ")  # no name such as RawGet
+_OF_PROGRAM: Final = re.compile(r"\S+ in \S+ by (?P<blamed>[^,\[]+)(?:, partly shrunk)? \[[^\[]*\]")
 
 
 class ListedFinding(NamedTuple):
@@ -45,13 +54,8 @@ class ListedFinding(NamedTuple):
         return "new" if name != FAILED and self.code in (ExitCode.VALID, ExitCode.ANOMALY, ExitCode.UNKNOWN) else FAILED
 
     @property
-    def rank(self) -> int:
-        """Its place in a list, by its status: new findings come first."""
-        return _STATUSES.index(self.status)
-
-    @property
     def title(self) -> str:
-        """A short title that starts with the most specific words."""
+        """A short name that starts with the most specific words. It stays the same in each search, as CI needs."""
         name, signature, _ = self.finding.key
         if name in (FAILED, UNKNOWN):
             return self.finding.summary
@@ -62,7 +66,49 @@ class ListedFinding(NamedTuple):
         placed = _PLACE.fullmatch(signature)
         return f"{name} at {placed[2]}: {placed[1]}" if placed else f"{name}: {signature}"
 
+    @property
+    def label(self) -> str:
+        """The title for people. That of a program is its anomaly, and who is to blame unless that is TiKV."""
+        name = self.finding.name
+        if signed := _OF_PROGRAM.fullmatch(self.finding.signature):
+            return name if signed["blamed"] == "TiKV" else f"{name} by {signed['blamed']}"
+        return self.title
 
-def new_first(findings: Iterable[ListedFinding]) -> list[ListedFinding]:
-    """Sort findings by their status, and keep the order within each."""
-    return sorted(findings, key=lambda each: each.rank)
+    @property
+    def sentence(self) -> str:
+        """The label and what happened, without a full stop."""
+        name, summary = self.finding.name, self.finding.summary
+        if not summary or name in (FAILED, UNKNOWN, CHANGE, "accepted", *CRASHES):  # their titles say what happened
+            return self.label
+        if name == BROKEN_RULE and (demand := RULES.get(self.finding.signature.partition(" ")[0])):
+            return f"{self.label}, by which {lower_first(demand).removesuffix('.')}"
+        if name in ANOMALIES:  # the summary of a simulated run begins with this heading
+            summary = summary.removeprefix(f"{ANOMALIES[name].heading}: ")
+        clause = gist(Anomaly(name, [], summary))
+        return f"{self.label}: {lower_first(clause) if _PLAIN_START.match(clause) else clause}"
+
+    @property
+    def extent(self) -> str:
+        """The length of its program if it has one, and ``where``: ``4 steps, in 3 rounds``."""
+        return f"{count(self.finding.steps, 'step')}, {self.where}" if self.finding.steps else self.where
+
+
+def panic_place(sentence: str) -> str:
+    """Return the file and line of the panic that a sentence quotes, such as ``peer.rs:10``; empty if it has none."""
+    placed = _PLACE.fullmatch(crash_signature(sentence))
+    return placed[2] if placed else ""
+
+
+def list_order(findings: Sequence[ListedFinding]) -> list[int]:
+    """Return the positions of the findings by status. Those of one anomaly stand together, the shortest first."""
+    groups = [(each.status, each.finding.name) for each in findings]
+
+    def place(at: int) -> tuple[int, int, float]:
+        return _STATUSES.index(groups[at][0]), groups.index(groups[at]), findings[at].finding.steps or math.inf
+
+    return sorted(range(len(findings)), key=place)
+
+
+def new_first(findings: Sequence[ListedFinding]) -> list[ListedFinding]:
+    """Sort findings as ``list_order`` does."""
+    return [findings[at] for at in list_order(findings)]

@@ -71,6 +71,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         recognised: the bug of docs/findings.md that it matches or resembles.
         compared: the number of valid rounds that could have had it, and did not.
         harm: for a new broken rule, a sentence on whether the search has shown its harm.
+        steps: the length of the program that repeats it; 0 if there is none.
     """
 
     name: str
@@ -87,6 +88,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
     recognised: Recognition | None
     compared: int = 0
     harm: str = ""
+    steps: int = 0
 
     def listed(self) -> ListedFinding:
         """Return it as an entry of the list of findings."""
@@ -94,7 +96,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         text = f"{self.summary} {self.harm}".rstrip()
         may_be_reported = self.name in (BROKEN_RULE, LOST_LOCK) or self.name.startswith(LEAKED)
         only_reported = may_be_reported and self.code == ExitCode.VALID
-        finding = Finding(self.name, self.signature, text, program, (), self.recognised, only_reported)
+        finding = Finding(self.name, self.signature, text, program, (), self.recognised, only_reported, self.steps)
         return ListedFinding(finding, self.code, f"in {count(len(self.rounds), 'round')}", self.repeat, self.folder)
 
 

@@ -48,6 +48,7 @@ class IssueFacts(NamedTuple):
         known: a sentence on each known bug that the finding matches or resembles.
         notes: paragraphs of Markdown for the steps. They must contain no text from the run.
         scenario: the text of the scenario, if the command needs one.
+        variant: counts the reports of one command that have this title, from 1.
     """
 
     versions: list[str]
@@ -64,11 +65,13 @@ class IssueFacts(NamedTuple):
     known: Sequence[str] = ()
     notes: Sequence[str] = ()
     scenario: str = ""
+    variant: int = 1
 
     @property
     def short_title(self) -> str:
         """The title as one line of limited length."""
-        return printable(self.title, _TITLE)
+        mark = f" (variant {self.variant})" if self.variant > 1 else ""
+        return printable(self.title, _TITLE - len(mark)) + mark
 
 
 def issue_text(

@@ -11,10 +11,10 @@ import msgspec
 from quorumquake.checkers.store.programs import CRASH, STUCK
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import CERTIFICATES, RUN
-from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
-from quorumquake.reports.bug_report.facts import Servers, expectation, named_lines, setting_lines
+from quorumquake.reports.bug_report.facts import Servers, expectation, named_lines, setting_lines, title_start
 from quorumquake.reports.bug_report.known_bugs import known_sentences
 from quorumquake.reports.bug_report.markdown import IssueFacts
 from quorumquake.reports.bug_report.redaction import HIDDEN_CRASH, REMOVED, without_secrets
@@ -45,6 +45,7 @@ def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_clus
     verdict = [describe_anomaly(name)[0], *([HIDDEN_CRASH] if hides_cluster and name == CRASH else reasons)]
     what = [f"{Path(finding.folder).name}/program.json"] if finding else ["--seed", str(result.seed)]
     caller = "single requests" if result.of_requests else "client-go"
+    size = count(len(finding.trace.program.steps), "step") if finding else "random programs"
     return IssueFacts(
         versions=named_lines(versions),
         machine=named_lines(servers.machine or {"servers": "not recorded"}),
@@ -55,7 +56,7 @@ def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_clus
         verdict=without_secrets([*verdict, *([f"It showed {finding.frequency}."] if finding else [])]),
         hides_cluster=hides_cluster,
         program=_program_lines(finding, hides_cluster=hides_cluster) if finding else [],
-        title=f"{describe_anomaly(name)[0]} in {'a short program' if finding else 'random programs'} of {caller}",
+        title=f"{title_start(name, '' if hides_cluster else reasons[0])} in {size} of {caller}",
         known=known_sentences([anomaly]),
         notes=program_notes(result.cluster_options, is_own_cluster=not parse_cluster(result.cluster).new_servers),
     )

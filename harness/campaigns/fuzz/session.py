@@ -41,12 +41,13 @@ from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
 from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.listed import ListedFinding
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.console import say
@@ -253,7 +254,7 @@ class FuzzSession:
 
     def _keep(self, finding: FuzzFinding) -> None:
         """Write the files of a finding at once: the search may go on for hours."""
-        say(f"found: {finding.signature}")
+        say(f"found: {ListedFinding(finding.listed_as(), ExitCode.ANOMALY, '').sentence}")
         taken = {each.folder for each in self._result.findings}
         paths = (self._folder / f"finding-{number}" for number in itertools.count(1))
         finding.folder = str(next(path for path in paths if str(path) not in taken))

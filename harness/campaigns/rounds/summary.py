@@ -20,7 +20,8 @@ from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.rules import BROKEN_RULE
-from quorumquake.harness.history.run_folder import REPORT
+from quorumquake.harness.core.steps import Program
+from quorumquake.harness.history.run_folder import REPORT, read_if_sound
 from quorumquake.harness.outcomes.known import entries_of
 from quorumquake.harness.outcomes.rounds import RoundProgress, RoundsFinding, RoundsSummary, SharedTrait
 from quorumquake.harness.outcomes.trial import verdict_of
@@ -122,9 +123,16 @@ def grouped_findings(rounds: Sequence[Round], folder: Path) -> list[RoundsFindin
                 folder=str(folder / shown.folder / Path(finding.program).parent) if shown.folder else "",
                 recognised=finding.recognised,
                 compared=len(compared),
+                steps=finding.steps or _steps_in(scenario if finding.program else ""),
             )
         )
     return sorted(findings, key=lambda finding: finding.code != ExitCode.ANOMALY)
+
+
+def _steps_in(file: str) -> int:
+    """Return the length of a kept program, which older tallies lack; 0 if there is no such file."""
+    program = read_if_sound(Path(file), Program) if file else None
+    return len(program.steps) if program else 0
 
 
 def _how_to_repeat(ended: Round, finding: Finding, folder: Path) -> tuple[str, str]:

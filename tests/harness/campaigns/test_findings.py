@@ -145,15 +145,16 @@ def test_a_summary_begins_with_a_line_for_each_finding_and_the_new_ones_come_fir
     )
     text = rounds_text(summary, details=True)
     lines = text.partition("(exit code 1)\n")[2].splitlines()
-    assert [" ".join(line.split()) for line in lines[:7]] == [
-        "new: stale-read, in 2 rounds",
+    assert [" ".join(line.split()) for line in lines[:8]] == [
+        "new: stale-read: a read is old (in 2 rounds)",
         "resembles a-bug, no fix known",
-        "new: server-crash at peer.rs:10: [region *] no peer although…, in 1 round",
-        "unknown: no fault was verified, in 1 round",
-        "known: stale-read, in 1 round",
+        "new: server-crash at peer.rs:10: [region *] no peer although the store",
+        "has looked for it in a (in 1 round)",
+        "unknown: no fault was verified (in 1 round)",
+        "known: stale-read: a read is old (in 1 round)",
         "is a-bug, no fix known",
         "",
     ]
-    assert max(map(len, lines[:7])) <= 80
+    assert max(map(len, lines[:8])) <= 80
     assert KNOWN.link in text
     assert len(ET.fromstring(junit(rounds_overview(summary).outcomes())).findall("*/failure")) == 3

@@ -186,7 +186,7 @@ def test_a_known_bug_takes_no_failure_whose_record_does_not_prove_it(monkeypatch
     assert [(each.match, each.programs, each.exit_code) for each in result.findings] == [("on-c", 2, 0), ("", 1, 1)]
     assert (result.exit_code, result.warnings) == (ExitCode.ANOMALY, [])
     lines = fuzz_text(result, details=True).partition("(exit code 1)\n")[2].splitlines()
-    assert [line.split(":")[0] for line in lines[:2]] == ["new", "accepted"]
+    assert [line.split(":")[0] for line in lines if not line.startswith(" ")][:2] == ["new", "accepted"]
 
 
 def test_shrinking_that_runs_out_of_time_says_so_in_the_signature():

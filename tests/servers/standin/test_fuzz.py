@@ -92,7 +92,7 @@ def test_a_finding_comes_with_a_known_entry_and_a_go_program(standin, tmp_path, 
     monkeypatch.chdir(tmp_path)
     (tmp_path / "program.json").write_bytes(msgspec.json.encode(program_of("1 put b; 1 get c")))
     assert invoke(["fuzz", "program.json", "--cluster", standin.url, "--concurrency", "1"]) == ExitCode.ANOMALY
-    assert "uncommitted-read in get by TiKV [get put]" in capsys.readouterr().out
+    assert "uncommitted-read: step 2 returned" in capsys.readouterr().out
     (found,) = tmp_path.glob("runs/fuzz/2*/finding-1")
     entry = (found / "known.toml").read_text().replace('link = ""', 'link = "x"').replace('""', "2999-01-01")
     (tmp_path / "known.toml").write_text(entry)
