@@ -11,7 +11,17 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final, Literal, NamedTuple
 
-from quorumquake.harness.core.leaks import HOLDINGS, MEASURES, REPLICAS, SNAPSHOTS, Entry, Idle, Reading, Usage
+from quorumquake.harness.core.leaks import (
+    HOLDINGS,
+    MEASURES,
+    NO_GAUGE,
+    REPLICAS,
+    SNAPSHOTS,
+    Entry,
+    Idle,
+    Reading,
+    Usage,
+)
 from quorumquake.harness.core.text import duration, length, listed, printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, Leaks
@@ -89,6 +99,8 @@ def judge_leaks(entries: Iterable[Entry]) -> Leaks:
             leaks.found.append(_leak(holding, leaked, bounds_ms[holding]))
         if reasons := _reasons(standings):
             leaks.not_judged[holding] = reasons
+        if all(each.why == NO_GAUGE for each in standings.values()):
+            leaks.without_gauge.append(holding)
     return leaks
 
 

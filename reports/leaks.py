@@ -19,8 +19,9 @@ def leak_words(results: Results) -> str:
 
 
 def leak_sentence(leak: Anomaly) -> str:
-    """Return the explanation of a leak without its name."""
-    return upper_first(printable(leak.explanation.removeprefix(f"{leak.name}: "), 2000))
+    """Return the explanation of a leak without its name, and the known bug that it resembles."""
+    known = f" It {printable(leak.recognised.brief, 200)}." if leak.recognised else ""
+    return upper_first(printable(leak.explanation.removeprefix(f"{leak.name}: "), 2000)) + known
 
 
 def leak_totals(leaks: Leaks) -> str:
@@ -28,7 +29,9 @@ def leak_totals(leaks: Leaks) -> str:
     if not leaks.released and not leaks.found:
         return f"no leak was judged: {printable(next(iter(leaks.not_judged.values()), ''), 200)}"
     judged = sum(name in leaks.released or name not in leaks.not_judged for name in HOLDINGS)
-    return f"{count(len(leaks.found), 'leak') if leaks.found else 'no leak'}; {judged} of {len(HOLDINGS)} kinds judged"
+    found = count(len(leaks.found), "leak") if leaks.found else "no leak"
+    unshown = f"; this release cannot show {len(leaks.without_gauge)}" if leaks.without_gauge else ""
+    return f"{found}; {judged} of {len(HOLDINGS)} kinds judged{unshown}"
 
 
 def amount(measure: str, value: float) -> str:

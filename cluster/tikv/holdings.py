@@ -21,6 +21,7 @@ from quorumquake.cluster.tikv.layout import DATA
 from quorumquake.cluster.tikv.meter import reachable_status_address
 from quorumquake.cluster.tikv.metrics_page import fetch_page
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo
+from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.replica_state import read_replica_state
 from quorumquake.cluster.tikv.timers import LeakTimers
 from quorumquake.harness.core import leaks
@@ -59,6 +60,7 @@ class _Store(NamedTuple):
     node: str
     url: str
     epochs: Mapping[int, tuple[int, int]]
+    version: str
 
 
 class StoreHoldings:
@@ -124,9 +126,8 @@ class StoreHoldings:
 
     def _store(self, info: StoreInfo, regions: Sequence[PdRegion]) -> _Store:
         url = self._api.access.url(reachable_status_address(info.address, info.status_address), "")
-        return _Store(
-            self._name_at(info.address), url, {each.id: each.epoch for each in regions if info.id in each.stores}
-        )
+        epochs = {each.id: each.epoch for each in regions if info.id in each.stores}
+        return _Store(self._name_at(info.address), url, epochs, info.version)
 
     async def _pid_of(self, node: str) -> int:
         return (await self._hosts[node].state()).pid if self._shares_machine and node in self._hosts else 0
@@ -135,7 +136,7 @@ class StoreHoldings:
         if (page := await fetch_page(client, f"{store.url}/metrics", _PAGE_S, may_compress=False)) is None:
             empty.unseen.update(dict.fromkeys(HOLDINGS, "the store did not answer"))
             return empty
-        reading = gauges_in(page.decode(errors="replace"), empty, len(store.epochs))
+        reading = gauges_in(page.decode(errors="replace"), empty, len(store.epochs), store.version)
         pid = await self._pid_of(store.node)
         for holding, folder in ((leaks.SNAPSHOT_FILES, "snap"), (leaks.IMPORT_FILES, "import")):
             try:
@@ -162,11 +163,15 @@ class StoreHoldings:
                     yield file.name
 
 
-def gauges_in(page: str, empty: Reading, listed_replicas: int) -> Reading:
+def gauges_in(page: str, empty: Reading, listed_replicas: int, version: str = "") -> Reading:
     """Return a reading with the gauges of a page of metrics. PD lists ``listed_replicas`` on its store."""
     values = {series: round(float(value)) for series, value in _LINE.findall("\n" + page)}
     held = {holding: values[series] for holding, series in _GAUGES.items() if series in values}
-    unseen = {holding: "the store lacks the gauge" for holding in _GAUGES if holding not in held}
+    unseen = {
+        holding: leaks.NO_GAUGE if lacks(version, series) else "the store lacks the gauge"
+        for holding, series in _GAUGES.items()
+        if holding not in held
+    }
     if leaks.REPLICAS in held:
         held[leaks.REPLICAS] = max(held[leaks.REPLICAS] - listed_replicas, 0)
     level_0 = [files for series, files in values.items() if 'db="kv"' in series and 'level="0"' in series]

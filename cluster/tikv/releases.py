@@ -1,4 +1,4 @@
-"""The settings, calls and failpoints that the harness uses, each with the first release of TiKV that has it.
+"""The settings, calls, gauges and failpoints that the harness uses, each with the first release of TiKV that has it.
 
 A request is no way to find out: an old store may ignore it, end, or never answer. Before you add a name, look it up in
 the sources at the tag of each release from ``OLDEST`` on. ``checkers/shipped/findings.toml`` has the known bugs.
@@ -52,9 +52,10 @@ REQUESTS_SINCE: Final[Mapping[str, Release]] = {
     "shared-lock": CALLS_SINCE["shared-lock"],
     "commit-ts": (8, 5, 6),
 }
+SCANS_MEMORY_LOCKS_SINCE: Final[Release] = (7, 6, 0)  # before it, KvScanLock returns only the locks on disk
 # The fields of answers that older stores leave empty.
 FIELDS_SINCE: Final[Mapping[str, Release]] = dict.fromkeys(
-    ("has_overlapped_rollback", "has_gc_fence", "gc_fence", "rollback_ts"), (9, 0, 0)
+    ("has_overlapped_rollback", "has_gc_fence", "gc_fence", "rollback_ts", "txn_lock_not_found"), (9, 0, 0)
 )
 
 # The settings that came after ``OLDEST``. A store ignores one that it lacks.
@@ -82,6 +83,8 @@ FAILPOINTS_SINCE: Final[Mapping[str, Firsts]] = {
     "resolved_ts_after_handle_change_log": ((8, 5, 6),),
     "region_apply_snap_before_write": ((9, 0, 0),),
 }
+# The gauges of leaks that came after ``OLDEST``.
+GAUGES_SINCE: Final[Mapping[str, Firsts]] = {"tikv_cdc_grpc_connection_count": ((9, 0, 0),)}
 # This preview is older than the later patches of 8.5, although its number is higher.
 _EARLY_PREVIEW: Final = "9.0.0-beta.1"
 _NOT_IN_EARLY_PREVIEW: Final = (
@@ -90,6 +93,7 @@ _NOT_IN_EARLY_PREVIEW: Final = (
     "server.inspect-network-interval",
     "resolved_ts_after_handle_change_log",
     "region_apply_snap_before_write",
+    "tikv_cdc_grpc_connection_count",
 )
 
 # Every release from ``OLDEST`` on has the following: the settings of TiKV and of PD by their tables, and failpoints.
@@ -193,10 +197,10 @@ def is_older(version: str, release: Release) -> bool:
 
 
 def lacks(version: str, name: str) -> bool:
-    """Return whether a TiKV of this version certainly lacks a setting or a failpoint."""
+    """Return whether a TiKV of this version certainly lacks a setting, a failpoint or a gauge."""
     if version.removeprefix("v") == _EARLY_PREVIEW:
         return name in _NOT_IN_EARLY_PREVIEW
-    return _is_before(version, SETTINGS_SINCE.get(name) or FAILPOINTS_SINCE.get(name, ()))
+    return _is_before(version, SETTINGS_SINCE.get(name) or FAILPOINTS_SINCE.get(name) or GAUGES_SINCE.get(name, ()))
 
 
 def cannot_change(version: str, key: str) -> bool:

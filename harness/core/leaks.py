@@ -8,6 +8,7 @@ import msgspec
 
 LEAKED: Final = "leaked-"  # begins the name of each leak
 LEAK_CHECKER: Final = "leaks"
+NO_GAUGE: Final = "its release has no gauge for them"  # a reason in ``Reading.unseen``; stored records have this text
 
 SNAPSHOTS: Final = "engine-snapshots"
 WAITING_LOCKS: Final = "waiting-locks"

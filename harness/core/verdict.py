@@ -225,12 +225,14 @@ class Leaks(msgspec.Struct):
         released: the stores that have given each holding back.
         not_judged: the other stores, with the reasons.
         peaks: the most that any store used during the run.
+        without_gauge: the holdings of ``not_judged`` that the release of no store can show.
     """
 
     found: list[Anomaly] = []
     released: dict[str, list[str]] = {}
     not_judged: dict[str, str] = {}
     peaks: dict[str, int] = {}
+    without_gauge: list[str] = []
 
 
 Stage = Literal["running", "recorded", "judged"]

@@ -57,9 +57,8 @@ class Known(Feature):
             raise UsageError("--fail-fast does not go together with --known: it would end the run at a known anomaly")
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        if (results.anomalies() or results.broken_rules()) and (
-            record := _record_of(self.spec, case, results)
-        ).versions:
+        has_findings = results.anomalies() or results.broken_rules() or (results.leaks and results.leaks.found)
+        if has_findings and (record := _record_of(self.spec, case, results)).versions:
 
             def labelled(anomaly: Anomaly) -> Anomaly:
                 return replace(anomaly, recognition=recognise_anomaly(anomaly, record, self._shipped) or msgspec.UNSET)
@@ -69,6 +68,8 @@ class Known(Feature):
             if rules := results.rules:
                 broken = [replace(each, recognised=labelled(Anomaly.of_rule(each)).recognised) for each in rules.broken]
                 results.rules = replace(rules, broken=broken)
+            if leaks := results.leaks:
+                results.leaks = replace(leaks, found=list(map(labelled, leaks.found)))
         return accept(results, self.spec.accepted, self._shipped)
 
     @staticmethod

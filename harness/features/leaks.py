@@ -15,7 +15,7 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
 from quorumquake.harness.core.interfaces import Section, Workload
-from quorumquake.harness.core.leaks import LEAK_CHECKER, REPLICAS, Entry, Idle, Reading
+from quorumquake.harness.core.leaks import HOLDINGS, LEAK_CHECKER, REPLICAS, Entry, Idle, Reading
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.core.verdict import Leaks, Results, Verdict
@@ -152,12 +152,13 @@ def _verdict_on(leaks: Leaks) -> Verdict:
         why = next(iter(leaks.not_judged.values()), "the run has no record of its stores")
         return Verdict(LEAK_CHECKER, "unknown", note=f"--leaks fail could judge nothing: {why}")
     names = [each.name for each in leaks.found]
-    unjudged = leaks.not_judged.keys() - leaks.released.keys()
+    unjudged = leaks.not_judged.keys() - leaks.released.keys() - set(leaks.without_gauge)
+    unshown = [f"this release cannot show leaked {HOLDINGS[name].noun}" for name in leaks.without_gauge]
     return Verdict(
         LEAK_CHECKER,
         valid=not names,
         anomalies=leaks.found,
         counts={name: names.count(name) for name in names},
         rest=True,
-        assumed=["some leaks not judged"] if unjudged else [],
+        assumed=["some leaks not judged"] * bool(unjudged) + unshown,
     )

@@ -46,7 +46,7 @@ def read(tmp_path, monkeypatch):
     async def returning(value):
         return value
 
-    def read(page=IDLE, replicas=1, suspects=()):
+    def read(page=IDLE, replicas=1, suspects=(), version=""):
         def serve(request):
             if request.url.path == "/metrics":
                 return httpx.Response(200, text=changed(page, REPLICAS, replicas)) if page else httpx.Response(503)
@@ -54,7 +54,7 @@ def read(tmp_path, monkeypatch):
             return httpx.Response(200, json=REPLICA) if region == 20 else httpx.Response(404, text=f"region({region})")
 
         api = SimpleNamespace(
-            stores=lambda: returning([StoreInfo(1, "kv1:1", "", "Up", 1, status_address="kv1:2")]),
+            stores=lambda: returning([StoreInfo(1, "kv1:1", version, "Up", 1, status_address="kv1:2")]),
             regions=lambda: returning([PdRegion(30, b"", b"", (1,), 1, healthy=True, epoch=(4, 2))]),
             access=SimpleNamespace(
                 url=lambda address, path: f"http://{address}{path}",
@@ -78,6 +78,16 @@ def test_an_idle_store_has_each_gauge_at_zero(read):
 def test_a_missing_gauge_and_a_silent_store_are_unseen(read):
     assert read(changed(IDLE, "tikv_scheduler_contex_total", None)).unseen == {"commands": "the store lacks the gauge"}
     assert read("").held == {}
+
+
+@pytest.mark.parametrize(
+    ("version", "has_gauge"),
+    [("7.5.7", False), ("8.5.8", False), ("9.0.0-beta.1", False), ("9.0.0-beta.2", True), ("", True)],
+)
+def test_a_release_without_the_gauge_of_connections_says_so(read, version, has_gauge):
+    found = read(changed(IDLE, "tikv_cdc_grpc_connection_count", None), version=version)
+    assert ("release" not in found.unseen["feed-connections"]) == has_gauge
+    assert read(version=version).unseen == {}  # a backport counts
 
 
 def test_only_a_suspect_is_asked_for_its_removed_replicas(read):

@@ -19,6 +19,7 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.leaks import NO_GAUGE, Reading
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
@@ -29,6 +30,7 @@ from quorumquake.harness.history.usage import read_usage
 from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.reports.leaks import leak_sentence
 from tests.support.leaks import BOUNDS_MS, reading, record
 from tests.support.relabelled_runs import edit_json
 
@@ -128,6 +130,30 @@ def test_a_leak_fails_a_run_only_on_request_and_rules_out_no_model(original, tmp
     results = copy_with(original, tmp_path / "run", entries, leaks=how).results
     assert (results.exit_code, results.models) == (code, read_results(original).models)
     assert any("damaged" in each for each in results.warnings) == isinstance(entries, bytes)
+
+
+@pytest.mark.parametrize("how", [None, "fail"])
+@pytest.mark.parametrize(("version", "is_known"), [("8.1.2", True), ("8.5.2", False)])
+def test_a_kept_subscription_names_the_bug_of_its_release_and_still_counts(original, tmp_path, how, version, is_known):
+    older = RunFolder(shutil.copytree(original.path, tmp_path / "older"))
+    edit_json(older.spec, description={"stores": {"kv1": version, "kv2": version}})
+    run = copy_with(older, tmp_path / "run", record({"feed-regions": 1}), leaks=how, only_new=True)
+    (leak,) = [*run.results.anomalies(), *run.results.only_reported()]
+    assert (run.code, "resembles tikv#18245" in leak_sentence(leak)) == (how == "fail", is_known)
+
+
+@pytest.mark.parametrize(
+    ("why", "words"), [(NO_GAUGE, "this release cannot show"), ("silent", "some leaks not judged")]
+)
+def test_a_valid_run_says_what_its_release_cannot_show(original, tmp_path, why, words):
+    entries = record()
+    for each in entries:
+        if isinstance(each, Reading):
+            del each.held["feed-connections"]
+            each.unseen["feed-connections"] = why
+    results = copy_with(original, tmp_path / "run", entries, leaks="fail").results
+    (assumed,) = results.assumptions()
+    assert (results.exit_code, words in assumed) == (0, True)
 
 
 def test_a_line_that_a_kill_has_cut_short_is_no_damage(original, tmp_path):
