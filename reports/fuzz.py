@@ -64,6 +64,7 @@ def fuzz_facts(result: FuzzResult) -> dict[str, str]:
         "programs": f"{result.judged:,} of {result.drawn:,} judged in {length(round(result.took_s) * 10**9)};"
         f" {size}; seed {result.seed}",
         "compared": _compared(result),
+        "ignored": f"{listed(result.not_compared)}, which one version may lack" if result.not_compared else "",
         "faults": ", ".join(f"{kind}: {times} verified" for kind, times in result.faults.items()),
         "feed": followed if result.subscriptions else "",
         "not run": "; ".join(f"{times} times: {error}" for error, times in result.errors.items()),
@@ -177,6 +178,7 @@ def _in_short(result: FuzzResult, resume: str) -> str:
     screen.fact("against", facts.get("against", "") if result.against_versions else "")
     screen.fact("programs", f"{result.judged:,} of {result.drawn:,} judged in {took}{requests}")
     screen.fact("compared", facts.get("compared", ""))
+    screen.fact("ignored", some_of(result.not_compared, after=", which one version may lack"))
     if not result.of_requests:
         screen.fact("faults", fault_totals(result.faults) if result.faults else "none beside the programs")
     screen.fact("feed", facts.get("feed", ""))

@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from quorumquake.harness.core.requests import Message, Sent
+from quorumquake.harness.core.requests import UNKNOWN_FIELD, Message, Sent
 from quorumquake.harness.core.steps import StepOutcome
 
 _WORDING: Final = ("retryable", "abort", "error")  # where these are texts, only their presence has a meaning
@@ -44,27 +44,32 @@ class Comparison(NamedTuple):
 
     Attributes:
         has_diverged: whether the answers have led the clients to different requests, which ended the comparison.
+        ignored: the call and the path of each field that differs, but that one build may lack.
     """
 
     differences: list[Difference]
     has_diverged: bool
+    ignored: set[str]
 
 
 def compare(old: Sequence[StepOutcome], new: Sequence[StepOutcome], lacking: Collection[str] = ()) -> Comparison:
     """Compare the answers as long as the requests are the same, and until time or a safe point may decide one."""
     found: list[Difference] = []
+    ignored: set[str] = set()
     for step, (first, second) in enumerate(zip(old, new, strict=True), start=1):
         for one, other in zip(first.sent, second.sent, strict=False):
             if (one.call, one.request) != (other.call, other.request):
-                return Comparison(found, has_diverged=True)
+                return Comparison(found, has_diverged=True, ignored=ignored)
             if _ends_comparison(one) or _ends_comparison(other):
-                return Comparison(found, has_diverged=False)
+                return Comparison(found, has_diverged=False, ignored=ignored)
             if one.answer != other.answer:
                 fields = _fields(meaning(one, lacking), meaning(other, lacking), "")
                 found += [Difference(step, one.call, *field) for field in itertools.islice(fields, 1)]
+                paths = (path for path, _, _ in _fields(meaning(one), meaning(other), "")) if lacking else ()
+                ignored |= {f"{one.call} {path}" for path in paths if _may_lack(path.rpartition(".")[2], lacking)}
         if len(first.sent) != len(second.sent) or first.status != second.status:
-            return Comparison(found, has_diverged=True)
-    return Comparison(found, has_diverged=False)
+            return Comparison(found, has_diverged=True, ignored=ignored)
+    return Comparison(found, has_diverged=False, ignored=ignored)
 
 
 def _ends_comparison(sent: Sent) -> bool:
@@ -74,7 +79,8 @@ def _ends_comparison(sent: Sent) -> bool:
 
 def meaning(sent: Sent, lacking: Collection[str] = ()) -> Message:
     """Return an answer without wording, the fields that a build lacks, and an order that TiKV does not promise."""
-    answer = {name: _plain(name, value, lacking) for name, value in sent.answer.items() if name not in _IGNORED}
+    kept = {name: value for name, value in sent.answer.items() if name not in _IGNORED and not _may_lack(name, lacking)}
+    answer = {name: _plain(name, value, lacking) for name, value in kept.items()}
     if answer.get("key") == "?":  # it is about a key of another program, which differs from run to run
         return {"key": "?"}
     if "events" in answer:
@@ -86,9 +92,18 @@ def meaning(sent: Sent, lacking: Collection[str] = ()) -> Message:
     return answer
 
 
+def _may_lack(name: str, lacking: Collection[str]) -> bool:
+    return (UNKNOWN_FIELD if name.startswith(UNKNOWN_FIELD) else name) in lacking
+
+
+def _rank(name: str) -> tuple[bool, bool, str]:
+    """Order the fields: errors first, and unknown ones last, so that a signature has a name if it can."""
+    return name not in ("error", "errors"), name.startswith(UNKNOWN_FIELD), name
+
+
 def _plain(name: str, value: Any, lacking: Collection[str]) -> Any:
     if isinstance(value, dict):
-        fields = {key: _plain(key, each, lacking) for key, each in value.items() if key not in lacking}
+        fields = {key: _plain(key, each, lacking) for key, each in value.items() if not _may_lack(key, lacking)}
         if "conflict" in fields or "commit_ts_expired" in fields:  # a text beside these only repeats them
             fields.pop("retryable", None)
         return fields
@@ -101,7 +116,7 @@ def _plain(name: str, value: Any, lacking: Collection[str]) -> Any:
 
 def _fields(old: Any, new: Any, path: str) -> Iterator[tuple[str, Any, Any]]:
     if isinstance(old, dict) and isinstance(new, dict):
-        for name in sorted(old.keys() | new.keys(), key=lambda name: (name not in ("error", "errors"), name)):
+        for name in sorted(old.keys() | new.keys(), key=_rank):
             yield from _fields(old.get(name), new.get(name), f"{path}.{name}".removeprefix("."))
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         for one, other in zip(old, new, strict=True):
@@ -127,7 +142,7 @@ def _sort_of(value: Any) -> str:
         return _sort_of(value[0])
     if isinstance(value, dict):
         errors = [name for name, each in value.items() if isinstance(each, dict) or each == _TEXT]
-        return value.get("type") or next(iter(errors), "set")
+        return value.get("type") or min(errors, key=lambda name: name.startswith(UNKNOWN_FIELD), default="set")
     if isinstance(value, str) and value[:1].isupper():
         return value
     return _MISSING if value is None else "set"

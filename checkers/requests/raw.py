@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.requests.history import Exchange
 from quorumquake.checkers.store.programs import Violation
-from quorumquake.harness.core.requests import Message
+from quorumquake.harness.core.requests import UNKNOWN_FIELD, Message
 
 DELETE_MARK: Final = "the lifetime of a delete mark"  # see docs/findings/deleted-key-ttl.md
 _LONGEST_PROGRAM_S: Final = 3600
@@ -30,7 +30,7 @@ def judge_raw(exchanges: Sequence[Exchange]) -> Iterator[Violation]:
             table = {key: each for key, each in table.items() if each[1] != 1}
         if not sent.call.startswith("Raw"):
             continue
-        expected, answer = _answer(table, sent.call, sent.request), dict(sent.answer)
+        expected, answer = _answer(table, sent.call, sent.request), _known_fields(sent.answer)
         marked = _marked_after(marked, sent.call, sent.request) - table.keys()
         if 0 < expected.get("ttl", 0) - answer.get("ttl", 0) < _LONGEST_PROGRAM_S:
             answer["ttl"] = expected["ttl"]
@@ -41,6 +41,15 @@ def judge_raw(exchanges: Sequence[Exchange]) -> Iterator[Violation]:
             else:
                 yield wrong
     yield from known
+
+
+def _known_fields(answer: Message) -> Message:
+    """Return an answer without the fields that our kvproto lacks: the model promises nothing about them."""
+    return {
+        name: list(map(_known_fields, value)) if name in ("pairs", "kvs") else value
+        for name, value in answer.items()
+        if not name.startswith(UNKNOWN_FIELD)
+    }
 
 
 def _marked_after(marked: set[str], call: str, request: Message) -> set[str]:

@@ -20,6 +20,7 @@ MOST_COUNT: Final = 300  # of a step's further keys or versions
 FAULTS: Final = ("held", "lost")  # the request is held back until a step ``late``; its answer is lost
 MOMENTS: Final = ("at-start", "at-commit", "before-commit")  # timestamps of the client ``of``
 OF_READERS: Final = ("highest", "at-latest", *MOMENTS)  # ``at-latest``: the newest timestamp that anybody has
+FLASHBACK_IN_MEMORY: Final = "flashback with memory-locks"  # no kind, but a pair that a search can leave out
 SETTINGS: Final = ("pipelined-locks", "memory-locks", "gc-rounds", "no-old-value-cache")
 _MODES: Final = ("pessimistic", "pipelined", "async", "one-phase", "causal", "tight", "long-ttl")
 _READS: Final = ("read-committed", "check-ts")

@@ -6,6 +6,8 @@ default values, and give enums by name. Nothing in them depends on when or where
 - **Keys** lack the prefix of their program. They lie between ``FIRST`` and ``END``.
 - **Values** are short texts. One that ends with ``LONG`` is padded, so that TiKV stores it apart from its record.
 - **Timestamps** are small. The thousands are the millisecond, and the rest is the logical part. ``HIGHEST`` is itself.
+- **A field that our kvproto lacks** has its number as its name, such as ``#12``. It has the keys and timestamps of the
+  program, also in nested messages. Any other content is only ``True``.
 
 A program runs in *stretches*, during which its timestamps are a few seconds ahead of PD's. So only its own requests
 raise the store's ``max_ts``. Between two stretches, PD's time may pass the program's, and the store may have an event.
@@ -49,6 +51,7 @@ Message = dict[str, Any]
 FIRST: Final = "a"
 END: Final = "z"
 LONG: Final = "+"
+UNKNOWN_FIELD: Final = "#"  # comes before the number of a field that our kvproto lacks
 CHECK: Final = "CheckNotExists"  # the only mutation that leaves no record
 UNANSWERED: Final = "no answer from TiKV in time"  # why the sender gives up a request, or the first scan of a feed
 HIGHEST: Final = 2**64 - 1

@@ -133,6 +133,7 @@ class FuzzResult(msgspec.Struct):
         changes: ``fail`` if a change between the builds causes exit code 1.
         unstable: how many programs were dropped, because a build answered them differently when they ran again.
         diverged: how many programs were compared only in part, because a difference led to different requests.
+        not_compared: the call and the field of each difference that was ignored, because one build may lack the field.
     """
 
     cluster: str
@@ -172,6 +173,7 @@ class FuzzResult(msgspec.Struct):
     changes: str = "report"
     unstable: int = 0
     diverged: int = 0
+    not_compared: list[str] = []
 
     def __post_init__(self) -> None:
         if self.client_anomalies not in _OF_LIBRARY:

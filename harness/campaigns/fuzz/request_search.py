@@ -61,9 +61,10 @@ class RequestSearch(FuzzSearch):
             result.requests += sum(
                 sent.call in _FOR_TIKV or not sent.call.islower() for each in trace.outcomes for sent in each.sent
             )
-            result.diverged += (
-                bool(trace.against) and compare(trace.against, trace.outcomes, trace.lacking).has_diverged
-            )
+            if trace.against:
+                comparison = compare(trace.against, trace.outcomes, trace.lacking)
+                result.diverged += comparison.has_diverged
+                result.not_compared = sorted({*result.not_compared, *comparison.ignored})
         return done
 
     def _judge(self, traces: Sequence[Trace | None]) -> None:
@@ -159,5 +160,5 @@ def _arranged(programs: Sequence[Program]) -> list[Program]:
 
 def _agree(one: Trace, other: Trace) -> bool:
     """Return whether each build has given the same answers in two runs of a program."""
-    comparisons = (compare(one.outcomes, other.outcomes), compare(one.against, other.against))
+    comparisons = (compare(one.outcomes, other.outcomes, one.lacking), compare(one.against, other.against, one.lacking))
     return not any(each.differences or each.has_diverged for each in comparisons)

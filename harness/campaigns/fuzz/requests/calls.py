@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from quorumquake.checkers.shipped.feed_panics import FEED_PANICS
-from quorumquake.cluster.tikv.releases import FIELDS_SINCE, REQUESTS_SINCE, has_call
+from quorumquake.cluster.tikv.releases import FIELDS_SINCE, REQUESTS_SINCE, SCANS_MEMORY_LOCKS_SINCE, has_call, is_older
 from quorumquake.harness.campaigns.fuzz.calls import too_new
+from quorumquake.harness.core.request_steps import FLASHBACK_IN_MEMORY
+from quorumquake.harness.core.requests import UNKNOWN_FIELD
 from quorumquake.harness.core.shipped import shipped_findings
 
 
@@ -16,6 +18,9 @@ def left_out(versions: Sequence[str], vouched: Collection[str], *, replicas: int
     for known in (shipped_findings()[name] for name in FEED_PANICS):
         if any(map(known.affects, versions)):
             reasons["subscribe"] = f"it can make TiKV panic: {known.link}"
+    # The clients avoid this bug by resolving the locks in memory, so a scan must show them.
+    if older := [each for each in versions if is_older(each, SCANS_MEMORY_LOCKS_SINCE)]:
+        reasons[FLASHBACK_IN_MEMORY] = f"it can hang on TiKV {older[0]}: {shipped_findings()['stuck-flashback'].link}"
     if replicas == 1:
         reasons["change-leader"] = "it needs --kv 3"
     if not has_ttl:
@@ -24,7 +29,11 @@ def left_out(versions: Sequence[str], vouched: Collection[str], *, replicas: int
 
 
 def lacking_fields(versions: Collection[str]) -> tuple[str, ...]:
-    """Return the fields of answers that one of these versions may lack, and another one may have."""
+    """Return the fields of answers that one of these versions may lack, and another one may have.
+
+    ``UNKNOWN_FIELD`` stands for all that our kvproto lacks: we cannot know which version has added them.
+    """
     if len(set(versions)) == 1:
         return ()
-    return tuple(name for name in FIELDS_SINCE if not all(has_call(each, name, FIELDS_SINCE) for each in versions))
+    named = (name for name in FIELDS_SINCE if not all(has_call(each, name, FIELDS_SINCE) for each in versions))
+    return (*named, UNKNOWN_FIELD)

@@ -15,7 +15,16 @@ from quorumquake.harness.campaigns.fuzz.requests.clients.resolver import late_fl
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Stop
 from quorumquake.harness.campaigns.fuzz.requests.situations import Candidate, rarest
 from quorumquake.harness.campaigns.fuzz.requests.sketch import Script, Sketch
-from quorumquake.harness.core.request_steps import BASIC, COMPUTED, INDEX, KEYS, MOST_STEPS, RAW, SETTINGS
+from quorumquake.harness.core.request_steps import (
+    BASIC,
+    COMPUTED,
+    FLASHBACK_IN_MEMORY,
+    INDEX,
+    KEYS,
+    MOST_STEPS,
+    RAW,
+    SETTINGS,
+)
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.steps import Program, Step
 
@@ -78,6 +87,8 @@ def _events(stream: Stream, left_out: Collection[str]) -> list[str]:
 
 def _draw(stream: Stream, left_out: Collection[str], settings: Collection[str], events: list[str]) -> Candidate:
     without = {*left_out, *(kind for kind, share in _SHARES.items() if not stream.chance(share, 100))}
+    if FLASHBACK_IN_MEMORY in left_out and "memory-locks" in settings:
+        without.add("flashback")
     sketch = Sketch(stream, without, settings)
     is_raw = not without.issuperset(RAW) and sketch.percent(_RAW_SHARE)
     # Where the model cannot go on, the program ends. The real store decides whether that is a finding.

@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorumquake.harness.campaigns.fuzz.requests.calls import left_out as left_out_on
 from quorumquake.harness.campaigns.fuzz.requests.draw import draw_batch, draw_program
 from quorumquake.harness.campaigns.fuzz.requests.play import settings_of
 from quorumquake.harness.core.request_steps import BASIC, EVENTS, KINDS, NEVER_DRAWN, SETTINGS
@@ -40,6 +41,20 @@ def test_a_kind_that_is_left_out_is_never_drawn():
         stream = Streams(seed)("program")
         left_out = stream.sample(optional, len(optional) // 3)
         assert draw_program(stream, left_out, has_events=True).kinds.isdisjoint(left_out)
+
+
+@pytest.mark.parametrize(
+    ("versions", "setting", "is_drawn"),
+    [
+        (["8.5.4", "7.5.7"], "memory-locks", False),
+        (["7.5.7"], "pipelined-locks", True),
+        (["7.6.0"], "memory-locks", True),
+    ],
+)
+def test_a_release_that_scans_no_lock_in_memory_gets_no_flashback_beside_one(versions, setting, is_drawn):
+    left_out = left_out_on(versions, (), replicas=1, has_ttl=False)
+    programs = (draw_program(Streams(seed)("program"), left_out, [setting]) for seed in range(40))
+    assert any("flashback" in each.kinds for each in programs) == is_drawn
 
 
 def test_a_batch_has_no_setting_that_is_left_out():

@@ -13,6 +13,7 @@ from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.program_file import read_program
 from quorumquake.harness.campaigns.fuzz.request_search import RequestSearch
 from quorumquake.harness.campaigns.fuzz.requests import ahead
+from quorumquake.harness.campaigns.fuzz.requests.calls import lacking_fields
 from quorumquake.harness.campaigns.fuzz.search import REPETITIONS
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally, write_finding
@@ -20,6 +21,7 @@ from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.reports.fuzz import fuzz_facts
 from tests.support.request_bugs import ReadPassesLocks, RetryForgetsFallback, RollbackHidesValue, ScanIgnoresLimit
 from tests.support.request_programs import program_of, trace_on
 
@@ -49,6 +51,8 @@ class BothChanges(LongerHeartbeat, NoOnePhase):
 class Searcher:
     """Drives a search whose programs run on models."""
 
+    lacking = ()
+
     def __init__(self, store, against=None, tally=None, known=()):
         self.store, self.against, self.known = store, against, known
         result = FuzzResult("docker", 1, "", "unknown", [], of_requests=True, against="v1" if against else "")
@@ -59,7 +63,8 @@ class Searcher:
         self.search.policy = ShrinkPolicy(known)
 
     def run(self, programs):
-        return [trace_on(self.store, each, self.against) for each in programs]
+        traces = (trace_on(self.store, each, self.against) for each in programs)
+        return [msgspec.structs.replace(each, lacking=self.lacking) for each in traces]
 
     def explore(self, batches=1, until=lambda: False):
         self.said.clear()
@@ -115,6 +120,40 @@ def test_a_build_has_no_difference_from_itself():
     result = Searcher(ModelStore, ModelStore).explore()
     assert (result.findings, result.unstable, result.diverged, result.exit_code) == ([], 0, 0, ExitCode.VALID)
     assert result.requests > 10 * result.judged > 0
+
+
+class NewField(ModelStore):
+    """Has a field that our kvproto lacks, in the form that the sender gives it."""
+
+    key = "a"
+
+    def answer(self, ask):
+        answer = super().answer(ask)
+        return answer | {"#12": {"#1": self.key}} if ask.call in ("KvTxnHeartBeat", "RawGet") else answer
+
+
+class BrokenNewField(NewField):
+    key = "b"
+
+
+def in_lockstep(store, against, versions):
+    searcher = Searcher(store, against)
+    searcher.lacking = lacking_fields(versions)
+    return searcher.explore()
+
+
+@pytest.mark.parametrize(("store", "path"), [(BrokenNewField, "#12.#1"), (ModelStore, "#12")])
+def test_builds_of_one_version_must_agree_in_unknown_fields(draw, store, path):
+    draw(HEARTBEAT)
+    assert changes_in(in_lockstep(store, NewField, ["9.0.0-beta.2"] * 2)) == [f"KvTxnHeartBeat {path}"]
+
+
+def test_an_unknown_field_of_a_newer_version_is_no_change_and_is_named(draw):
+    draw(HEARTBEAT, "0 raw-put a; 0 raw-get a")
+    result = in_lockstep(NewField, ModelStore, ["9.0.0-beta.2", "8.5.4"])
+    assert (result.findings, result.exit_code) == ([], ExitCode.VALID)
+    assert result.not_compared == ["KvTxnHeartBeat #12", "RawGet #12"]
+    assert "KvTxnHeartBeat #12" in fuzz_facts(result)["ignored"]
 
 
 def test_a_harmless_change_is_listed_once_and_fails_only_on_request(draw):

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -208,6 +209,7 @@ func (t translator) getFields(source reflect.Value) message {
 			fields[name] = translated
 		}
 	}
+	maps.Copy(fields, t.unknownFields(source))
 	return fields
 }
 

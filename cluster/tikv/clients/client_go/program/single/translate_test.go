@@ -1,6 +1,7 @@
 package single
 
 import (
+	"encoding/binary"
 	"fmt"
 	"reflect"
 	"strings"
@@ -58,6 +59,27 @@ func TestAnAnswerLosesDefaultsAndStatisticsButNoPlaces(t *testing.T) {
 		{"locked": {"key": "a", "primary_lock": "?71", "lock_version": 12001, "lock_ttl": 9}},
 		{"deadlock": {}, "abort": "at 12001"}],
 		"values": ["", "v+", "?762b`+strings.Repeat("2e", 297)+`", "?00"], "results": [{}, {"type": "LockResultFailed"}]}`)
+}
+
+func TestAnUnknownFieldKeepsOnlyWhatIsTheSameOnEachCluster(t *testing.T) {
+	ts := string(binary.AppendUvarint(nil, terms.times.real(12_001)))
+	for wire, want := range map[string]string{
+		"\x62\x05\x0a\x03p/a":         `{"#12": {"#1": "a"}}`, // master's txn_lock_not_found
+		"\x6a\x07\x0a\x03p/a\x20\x02": `{"#13": {"#1": "a", "#4": true}}`,
+		"\x62\x03p/a\x62\x03p/b":      `{"#12": ["a", "b"]}`,
+		"\x78" + ts:                   `{"#15": 12001}`,
+		"\x78\x07":                    `{"#15": true}`, // it may be a statistic
+		"\x78" + ts[:8] + "\x7f":      `{"#15": true}`, // or a hash
+		"\x7912345678\x751234":        `{"#14": true, "#15": true}`,
+		"\x62\x05\x0a\x03q/a":         `{"#12": true}`,
+		"\x62\x02\x0a\x7f":            `{"#12": true}`,
+		"\x62\x00":                    `{"#12": true}`,
+		"\xa2\x06\x05\x0a\x03p/a":     `{}`, // debug_info
+	} {
+		failure := &kvrpcpb.KeyError{}
+		expect(t, failure.Unmarshal([]byte(wire)), nil)
+		expectJSON(t, terms.describe(&kvrpcpb.CommitResponse{Error: failure}), `{"error": `+want+`}`)
+	}
 }
 
 // A newer kvproto may add a timestamp whose name does not show that.
