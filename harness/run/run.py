@@ -6,6 +6,7 @@ Whatever fails on the way, the operations recorded until then are judged: an ano
 from __future__ import annotations
 
 import traceback
+from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
@@ -15,7 +16,7 @@ from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec, write_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import NOT_UNDONE, EnvironmentFailure, ExitCode, describe, worst_code
+from quorumquake.harness.core.errors import EARLY_STOPS, NOT_UNDONE, EnvironmentFailure, ExitCode, describe, worst_code
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.history import History
@@ -74,7 +75,7 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
         held.save_evidence(live.features, results, history)
     results.warnings += live.warnings
 
-    _report(plan, folder, results, history, live.failure or held.failure or faults_left(plan.spec, folder))
+    _report(plan, folder, results, history, [live.failure, held.failure, faults_left(plan.spec, folder)])
     got_signal = live.got_signal or held.is_interrupted
     return Finished(folder, results, history, ExitCode(results.exit_code), results.failure, got_signal)
 
@@ -85,10 +86,15 @@ def _write_beginning(plan: Plan, folder: RunFolder) -> None:
     folder.write_json(folder.results, Results(stage="running", workload=plan.spec.workload, claim=claim))
 
 
-def _report(plan: Plan, folder: RunFolder, results: Results, history: History, failure: Exception | None) -> None:
-    """Write the results and the report. If that fails, the results say so."""
+def _report(
+    plan: Plan, folder: RunFolder, results: Results, history: History, failures: Sequence[Exception | None]
+) -> None:
+    """Write the results and the report, with the first of the failures. If that fails, the results say so."""
     spec = plan.spec
+    failure, *later = [each for each in failures if each] or [None]
     _note_failure(results, failure)
+    if results.failure.startswith(EARLY_STOPS):  # that is no error, so it must not hide one
+        results.warnings += [describe(each)[0] for each in later if each]
     try:
         write_spec(folder, spec, plan.cluster, plan.trace_seed)  # again: the cluster can describe more of itself now
         folder.write_json(folder.results, results)

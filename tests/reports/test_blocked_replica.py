@@ -14,13 +14,15 @@ from quorumquake.checkers.progress.explain import explain
 from quorumquake.checkers.progress.stalls import Stall
 from quorumquake.harness.campaigns import trial
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import ENDED_EARLY, GAVE_UP, NOT_UNDONE, ExitCode
+from quorumquake.harness.core.errors import ENDED_EARLY, GAVE_UP, NOT_UNDONE, EnvironmentFailure, ExitCode
 from quorumquake.harness.core.probes import Attempt
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run import run as whole_run
+from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import Finished
 from quorumquake.reports.html import render_report
 from quorumquake.reports.plots import NO_FIGURES
@@ -150,3 +152,20 @@ def test_the_summary_of_a_trial_that_stopped_early_tells_the_anomaly(tmp_path, m
     monkeypatch.setattr(trial, "plan_run", lambda spec: spec)
     monkeypatch.setattr(trial, "run", lambda _: finished)
     assert "region 2104" in trial.RunTrial(RunSpec.of(made.spec())).carry_out().summary
+
+
+def test_an_early_stop_does_not_hide_a_fault_that_was_left(tmp_path, monkeypatch):
+    record = whole_run.record_run
+
+    def stopped(*arguments):
+        live = record(*arguments)
+        live.failure = EnvironmentFailure(f"{GAVE_UP}: no store answers")
+        return live
+
+    monkeypatch.setattr(whole_run, "record_run", stopped)
+    monkeypatch.setattr(whole_run, "faults_left", lambda *_: EnvironmentFailure("a partition is still in force"))
+    results = whole_run.run(
+        plan_run(make_spec("set", seed=1, nemesis="none", time_limit="1s", out=str(tmp_path)))
+    ).results
+    assert results.failure.startswith(GAVE_UP)
+    assert "a partition is still in force" in results.warnings
