@@ -44,10 +44,6 @@ class _Described(msgspec.Struct):
     upgrade: _Upgrade | None = None
 
 
-class _Spec(msgspec.Struct):
-    description: _Described
-
-
 def build_in(component: Server, version: str, commits: Sequence[str], image: str) -> Build:
     """Return the build that reports this version and these commits. ``image`` is empty if it is unknown."""
     name, tag = split_image(image)
@@ -57,9 +53,14 @@ def build_in(component: Server, version: str, commits: Sequence[str], image: str
 
 def builds_of(folder: RunFolder) -> list[Build]:
     """Return the real servers of a run, the stores first; after an upgrade the new ones. Other runs have none."""
+    return described_builds((read_if_sound(folder.spec, dict[str, Any]) or {}).get("description"))
+
+
+def described_builds(description: Any) -> list[Build]:
+    """Return the same for the description of a cluster, which may be damaged."""
     about = _Described()
     with contextlib.suppress(msgspec.ValidationError):
-        about = msgspec.convert(read_if_sound(folder.spec, dict[str, Any]), _Spec).description
+        about = msgspec.convert(description, _Described)
     if about.kind == "simulated" or about.pd_version is None:
         return []
     stores, pd, source = sorted(set(store_versions(about.stores))) or [""], about.pd_version, about

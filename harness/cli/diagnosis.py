@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 
 State = Literal["ok", "missing", "wrong"]
+KNOWN_BUGS: Final = "known bugs"  # the subject of a line that only informs; its state is ``ok``
 
 
 class Diagnosis(msgspec.Struct, frozen=True):

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from quorumquake.cluster.sql.connection import DRIVERS
-from quorumquake.harness.cli.diagnosis import Diagnosis
+from quorumquake.harness.cli.diagnosis import KNOWN_BUGS, Diagnosis
 from quorumquake.harness.cli.doctor_clients import CLIENTS
 from quorumquake.harness.config.option_table import PD
 from quorumquake.harness.config.options import ACCESS, SERVERS
@@ -64,7 +64,7 @@ def doctor(typed: dict[str, Any]) -> ExitCode:
         findings = [finding for finding in findings if not finding.subject.startswith(_MECHANISM_PREFIX)]
         width = max(len(finding.subject) for finding in findings)
         for finding in findings:
-            mark = "WRONG" if finding.state == "wrong" else finding.state
+            mark = "WRONG" if finding.state == "wrong" else "note" if finding.subject == KNOWN_BUGS else finding.state
             show(f"{mark:<7}  {finding.subject:<{width}}  {finding.text}")
     return ExitCode.ENVIRONMENT if any(finding.state == "wrong" for finding in findings) else ExitCode.VALID
 
@@ -79,7 +79,8 @@ def examine(typed: Mapping[str, Any] | None = None) -> list[Diagnosis]:
     """Examine Python, libraries, clients, Docker, Chromium and the current folder. An error becomes a diagnosis."""
     findings: list[Diagnosis] = []
     docker = functools.update_wrapper(functools.partial(_docker, typed or {}), _docker)
-    for examination in (_python, _libraries, *CLIENTS, _sql, docker, _chromium, _current_folder):
+    release = functools.update_wrapper(functools.partial(_release, typed or {}), _release)
+    for examination in (_python, _libraries, *CLIENTS, _sql, docker, release, _chromium, _current_folder):
         try:
             findings.extend(examination())
         except Exception as error:  # noqa: BLE001 (the other examinations still run)
@@ -89,10 +90,12 @@ def examine(typed: Mapping[str, Any] | None = None) -> list[Diagnosis]:
 
 def _cluster(typed: dict[str, Any]) -> Iterator[Diagnosis]:
     if "cluster" in typed:
-        from quorumquake.harness.cli.doctor_cluster import try_cluster  # noqa: PLC0415
+        from quorumquake.harness.cli.doctor_cluster import cluster_facts, try_cluster  # noqa: PLC0415
+        from quorumquake.harness.cli.doctor_release import bugs_of_cluster  # noqa: PLC0415
 
         works, text = try_cluster(typed)
         yield Diagnosis("cluster", "ok" if works else "wrong", text)
+        yield from bugs_of_cluster(cluster_facts(typed)) if works else ()
     elif names := [name for name in ACCESS if name in typed]:
         raise UsageError(f"--{names[0]} needs {PD}")
 
@@ -146,6 +149,15 @@ def _docker(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
         text = _POSSIBLE if capability.available else capability.reason
         yield Diagnosis(_MECHANISM_PREFIX + names, "ok" if capability.available else "missing", text)
     yield from _nemeses(dict(faults))
+
+
+def _release(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
+    from quorumquake.harness.cli.doctor_release import bugs_of_images  # noqa: PLC0415
+
+    if "cluster" not in typed:
+        yield bugs_of_images(
+            {"TiKV": ":".join(_image_of("kv-image", typed)), "PD": ":".join(_image_of("pd-image", typed))}
+        )
 
 
 def _image_of(option: str, typed: Mapping[str, Any]) -> tuple[str, str]:

@@ -7,11 +7,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from quorumquake.cluster.hosts.inventory.file import read_hosts
+from quorumquake.cluster.hosts.inventory.file import HostsFile, read_hosts
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import check_access, probe
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.pd_url import parse_pd_url
+from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.config.options import ACCESS
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -22,10 +23,7 @@ def try_cluster(typed: Mapping[str, Any]) -> tuple[bool, str]:
     Raises:
         UsageError: the URL or a file is wrong.
     """
-    addresses = parse_pd_url(typed["cluster"])
-    access = Access(**{name: typed[name] for name in ACCESS if name in typed})
-    if typed.get("hosts"):
-        access = access.knowing(read_hosts(Path(typed["hosts"])).names())
+    addresses, access = parse_pd_url(typed["cluster"]), _access_of(typed)
 
     async def read_one_key() -> None:
         await check_access(addresses, access)
@@ -41,3 +39,21 @@ def try_cluster(typed: Mapping[str, Any]) -> tuple[bool, str]:
         return False, str(failure)
     keyspace = f", in the keyspace {access.keyspace}" if access.keyspace else ""
     return True, f"client-go has read a key {'by TLS' if access.cacert else 'without TLS'}{keyspace}"
+
+
+def cluster_facts(typed: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the versions and commits that PD reports of the same cluster, as a run records them."""
+
+    async def ask() -> dict[str, Any]:
+        api = ScopedPdApi(parse_pd_url(typed["cluster"]), _access_of(typed), HostsFile())
+        try:
+            return await api.facts()
+        finally:
+            await api.close()
+
+    return asyncio.run(ask())
+
+
+def _access_of(typed: Mapping[str, Any]) -> Access:
+    access = Access(**{name: typed[name] for name in ACCESS if name in typed})
+    return access.knowing(read_hosts(Path(typed["hosts"])).names()) if typed.get("hosts") else access
