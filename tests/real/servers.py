@@ -5,9 +5,12 @@ import contextlib
 import os
 import platform
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
+import tarfile
+import tempfile
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -71,6 +74,20 @@ class Servers:
         of_tags = (dict.fromkeys(str(each) or tag for each in self.found[tag].values()) for tag in tags)
         return " to ".join(map("/".join, of_tags))
 
+    def copy_tikv(self, name):
+        """Copy the store's program out of its image into a file of this name, and return its path."""
+        with contextlib.closing(Engine()) as engine, tempfile.TemporaryFile(dir=self.folder) as packed:
+            container = engine.api.create_container(f"{self.kv_image}:{self.version}")
+            try:
+                packed.writelines(engine.api.get_archive(container, PROGRAMS["tikv"])[0])
+            finally:
+                engine.api.remove_container(container, v=True)
+            packed.seek(0)
+            with tarfile.open(fileobj=packed) as archive, (self.folder / name).open("wb") as file:
+                shutil.copyfileobj(archive.extractfile(archive.next()), file)
+        (self.folder / name).chmod(0o755)
+        return self.folder / name
+
     def log_of(self, trial):
         return self.folder / trial / "output.txt"
 
@@ -114,6 +131,10 @@ def disks(servers):
 
 def clocks(servers):
     return local_engine(servers) or ("" if is_privileged() and platform.machine() == "x86_64" else "needs root, x86-64")
+
+
+def go(_servers):
+    return "" if shutil.which("go") else "needs Go"
 
 
 def rust(_servers):

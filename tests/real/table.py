@@ -20,6 +20,10 @@ class Row:
         return ": ".join(filter(None, (self.state, " ".join(self.words.split()).replace("|", "/"))))
 
 
+def failed(name, code, output):
+    return Row(name, FAILED, f"{(output.strip().splitlines() or ['no output'])[-1][:200]} ({code})")
+
+
 def _time(seconds):
     return "" if seconds is None else f"{round(seconds) // 60}:{round(seconds) % 60:02}"
 

@@ -31,7 +31,7 @@ def commands_in(page):
 
 
 def test_the_trials_have_the_commands_of_the_readme_and_of_the_findings():
-    assert [TRIALS["readme"].command] == commands_in("README.md")
+    assert [TRIALS["readme"].command] == [BUILD.sub("", each) for each in commands_in("README.md")]
     pages = [page for page in ROOT.glob("docs/findings/*.md") if page.stem not in WITHOUT_TRIAL]
     findings = [BUILD.sub("", command) for page in pages for command in commands_in(page)]
     trials = [trial.command for trial in RUNS.values() if trial.is_finding and "--scenario" not in trial.command]
@@ -39,7 +39,8 @@ def test_the_trials_have_the_commands_of_the_readme_and_of_the_findings():
 
 
 def test_the_trials_have_the_commands_and_exit_codes_of_the_tutorial():
-    assert tutorial.docker_runs() == [(RUNS[name].command, RUNS[name].code) for name in ("readme", "stale-lease")]
+    runs = [(BUILD.sub("", line), code) for line, code in tutorial.docker_runs()]
+    assert runs == [(RUNS[name].command, RUNS[name].code) for name in ("readme", "stale-lease")]
 
 
 @pytest.mark.parametrize(

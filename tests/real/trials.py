@@ -1,6 +1,5 @@
 """The trials of ``make test-real``. Each names what it expects, and none is repeated."""
 
-import json
 import os
 import re
 import shlex
@@ -11,13 +10,12 @@ import msgspec
 
 from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import Results
+from tests.real.campaigns import API_V2, BackupGate, Fuzz, Guarantees, RequestsReport, Search, unpacked
 from tests.real.own_cluster import compose, own_cluster
 from tests.real.servers import ROOT, USUAL, clocks, disks, local_engine, pipelining, rust, second_version
-from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row
+from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row, failed
 
-LONG_LIMIT_S = 1200  # for a command with several runs, or one that shrinks programs
 _WORDS = {ExitCode.VALID: "valid", ExitCode.UNKNOWN: "unknown", ExitCode.INTERRUPTED: "no end"}
 
 
@@ -97,43 +95,29 @@ class WithFile(Run):
 
     def carry_out(self, name, servers):
         file = servers.folder / f"{name}.toml"
-        file.write_text("[storage]\napi-version = 2\nenable-ttl = true\n")
+        file.write_text(API_V2)
         return self.run(name, servers, *servers.options, "--kv-config", file)
 
 
-class Fuzz:
-    """A short search, which may find nothing but the bugs that we know."""
-
-    needs, upgrades = (), False
+class OfBinary(Run):
+    """The same with the store's program, copied out of its image, for ``--kv-binary``."""
 
     def carry_out(self, name, servers):
-        options = ("--seed", "1", "--time-limit", "60", "--only-new", *servers.options)
-        code, output = servers.call(name, "fuzz", "--cluster", "docker", *options, limit_s=LONG_LIMIT_S)
-        files = list((servers.folder / name).glob("runs/fuzz/2*/fuzz.json"))
-        if code or not files:
-            return failed(name, code, output)
-        result = json.loads(files[0].read_text())
-        return Row(name, PASSED, f"{count(len(result['findings']), 'known bug')} ({code})", result["judged"])
+        return self.run(name, servers, *servers.options, "--kv-binary", servers.copy_tikv(f"{name}-tikv-server"))
 
 
-class Guarantees:
-    """The promises of a payment system, each of which must hold."""
-
-    needs, upgrades = (), False
+class Reported(Run):
+    """The same, and the run in the archive of its bug report must have the anomaly too."""
 
     def carry_out(self, name, servers):
-        options = (*shlex.split(_IN_DOCKER), "--only", _PROMISES, "--time-limit", "40", *servers.options)
-        code, output = servers.call(name, "guarantees", *options, limit_s=LONG_LIMIT_S)
-        files = list((servers.folder / name).glob("runs/guarantees/2*/guarantees.json"))
-        if not files:
-            return failed(name, code, output)
-        rows = json.loads(files[0].read_text())
-        others = [f"{row['name']} is {row['verdict']}" for row in rows if row["verdict"] != "holds"]
-        return Row(name, FAILED if code or others else PASSED, f"{', '.join(others) or f'{len(rows)} hold'} ({code})")
-
-
-def failed(name, code, output):
-    return Row(name, FAILED, f"{(output.strip().splitlines() or ['no output'])[-1][:200]} ({code})")
+        row = super().carry_out(name, servers)
+        if row.state != PASSED:
+            return row
+        code, output = servers.call(name, "bug-report", "runs/latest", "--out", "report")
+        if not code:
+            (spec,) = unpacked(servers.folder / name / "report").rglob("spec.json")
+            code, output = servers.call(name, "check", spec.parent)
+        return row if code == self.code and self.anomaly in output else failed(name, code, output)
 
 
 def every_row_reached(results):
@@ -156,9 +140,17 @@ def several_epochs(results):
     return results.details_of("epochs").get("epochs", 0) < 2 and (FAILED, "valid, but in one epoch")
 
 
+def task_paused(results):
+    return not results.details_of("backups").get("pauses") and (FAILED, "valid, but the task did not pause")
+
+
+def leaks_judged(results):
+    return not (results.leaks and results.leaks.released) and (FAILED, "valid, but no leak was judged")
+
+
 _EXAMPLES = shlex.quote(str(ROOT / "examples"))
 _IN_DOCKER = "--cluster docker --seed 1"
-_PROMISES = "audit-log,old-snapshots,replicas"  # the workloads ledger, time-travel and replicas
+_BACKUPS = f"{_IN_DOCKER} --backups --only-new"
 _RAW = (
     f"quorumquake run raw {_IN_DOCKER} --deep --nemesis partition,kill,schedule,requests --time-limit 50 "
     "--client-anomalies ignore"
@@ -224,7 +216,34 @@ TRIALS = {
     "api-v2": WithFile(f"quorumquake run bank {_IN_DOCKER} --nemesis partition,kill,schedule --time-limit 60"),
     "keyspace": Run(f"quorumquake run bank {_IN_DOCKER} --deep --keyspace shop --vary-settings --time-limit 60"),
     "guarantees": Guarantees(),
-    "fuzz": Fuzz(),
+    "fuzz": Fuzz("--time-limit 60"),
+    "requests": Fuzz("--requests --time-limit 30"),
+    "lockstep": Fuzz("--time-limit 30", (second_version,)),
+    "lockstep-keyspace": Fuzz("--keyspace DEFAULT --time-limit 30", (second_version,)),
+    "requests-report": RequestsReport(),
+    "storm": Run(f"quorumquake run storm {_IN_DOCKER} --only-new --time-limit 60", needs=(local_engine,)),
+    "leaks": Run(
+        f"quorumquake run bank {_IN_DOCKER} --deep --change-feed --leaks fail --only-new --time-limit 40",
+        needs=(local_engine,),
+        also=leaks_judged,
+    ),
+    "backups": Run(f"quorumquake run bank {_BACKUPS} --deep --time-limit 60", needs=(disks,)),
+    "backups-upgrade": Run(
+        f"quorumquake run bank {_BACKUPS} --nemesis pause --time-limit 100", needs=(disks, second_version)
+    ),
+    "backups-epochs": Run(
+        f"quorumquake run append {_BACKUPS} --epoch-size 250 --nemesis partition,kill --time-limit 50",
+        needs=(disks,),
+        also=several_epochs,
+    ),
+    "backups-gate": BackupGate(),
+    "backups-pause": Run(
+        f"quorumquake run --scenario {shlex.quote(str(ROOT / 'tests/real/paused-backup.toml'))} --only-new",
+        needs=(disks,),
+        also=task_paused,
+    ),
+    "binary": OfBinary("quorumquake run bank --seed 1 --nemesis partition,kill --time-limit 40", needs=(local_engine,)),
+    "search": Search(),
     "raw": Run(_RAW),
     "raw-v2": Run(f"{_RAW} --api-version 2"),
     "rust-2pc": Run(f"{_RUST} --commit two-phase", needs=(local_engine, rust)),
@@ -237,7 +256,7 @@ TRIALS = {
         (local_engine,),
         is_finding=True,
     ),
-    "log-backup": Run(
+    "log-backup": Reported(
         "quorumquake run bank --cluster docker --deep --backups --time-limit 3m --seed 2",
         ExitCode.ANOMALY,
         "log-backup-missing-write",
