@@ -110,6 +110,7 @@ nav:
       - reference/hosts-file.md
       - reference/scenarios.md
       - reference/docker.md
+      - reference/release-bugs.md
       - reference/topology.md
       - reference/server-settings.md
       - reference/limits.md

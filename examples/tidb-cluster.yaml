@@ -5,7 +5,7 @@ kind: TidbCluster
 metadata:
   name: ledger
 spec:
-  version: v8.5.4
+  version: v8.5.8
   pd:
     replicas: 3
     config: |

@@ -6,8 +6,8 @@ global:
   data_dir: /tidb-data
 
 component_versions:
-  tikv: v8.5.4
-  pd: v8.5.4
+  tikv: v8.5.8
+  pd: v8.5.8
 
 server_configs:
   pd:
