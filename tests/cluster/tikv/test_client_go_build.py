@@ -141,9 +141,11 @@ def test_without_access_to_modules_the_reason_is_clear(tmp_path, monkeypatch):
 class FailingProxy(http.server.BaseHTTPRequestHandler):
     """A Go proxy that has no way out. A firewall that drops packets makes each such request take half a minute."""
 
+    status = 503
+
     def do_GET(self):
         self.server.modules.add(self.path.partition("/@")[0])
-        self.send_error(503)
+        self.send_error(self.status)
 
     def log_message(self, *_):
         pass
@@ -168,6 +170,14 @@ def test_a_build_gives_up_after_the_first_module_that_it_cannot_download(asked_m
     with pytest.raises(EnvironmentFailure, match=r"modules cannot be downloaded .*503.*wheel"):
         build.build_program()
     assert len(asked_modules) == 1
+
+
+@pytest.mark.long
+def test_a_build_goes_on_if_the_proxy_only_lacks_a_file(asked_modules, monkeypatch):
+    monkeypatch.setattr(FailingProxy, "status", 404)
+    with pytest.raises(EnvironmentFailure, match="modules cannot be downloaded"):
+        build.build_program()
+    assert len(asked_modules) > 1
 
 
 @pytest.mark.long

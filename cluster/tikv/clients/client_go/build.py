@@ -168,7 +168,8 @@ def compile_program(go: str, program: GoProgram, target: Path, **platform_: str)
         # One module goes first: behind a firewall that drops packets, a build waits for the timeout of each module.
         if module := _wanted_module(done.stderr):
             done = run_go([go, "mod", "download", module], {}, cwd=program.sources)
-            if done.returncode and _OFFLINE.search(done.stderr):
+            # A mirror that answers with 404 may lack only a file which the build does not need.
+            if done.returncode and _OFFLINE.search(done.stderr) and not re.search(r": 4\d\d ", done.stderr):
                 raise EnvironmentFailure(_explain(done.stderr))
         done = run_build(go, program, target, platform_)
     if done.returncode:
