@@ -124,9 +124,9 @@ def test_the_gate_of_the_guide_runs_both_releases_alike(tmp_path):
         key = (spec.out, spec.docker.version, spec.upgrade_to)
         releases.setdefault(key, []).append((spec.workload, spec.nemesis))
     assert list(releases) == [
-        ("results/v8.5.3", "v8.5.3", ""),
         ("results/v8.5.4", "v8.5.4", ""),
-        ("results/v8.5.3-to-v8.5.4", "v8.5.3", "v8.5.4"),
+        ("results/v8.5.8", "v8.5.8", ""),
+        ("results/v8.5.4-to-v8.5.8", "v8.5.4", "v8.5.8"),
     ]
     old, new, upgraded = releases.values()
     assert old == new == upgraded

@@ -140,7 +140,7 @@ def test_options_win_and_each_change_is_printed(file):
     assert (found["kv10"]["raftstore.hibernate-regions"], found["kv10"]["raftstore.apply-pool-size"]) == (True, 3)
     assert len({each.get("server.labels.host") for each in found.values()}) == 11
     for change in (
-        "v7.5.7 instead of v8.5.4",
+        "v7.5.7 instead of v8.5.8",
         "10 stores",
         "1 member",
         "= 3 instead of 5",
@@ -157,7 +157,7 @@ def test_zones_replace_the_labels_of_a_topology():
 
 def test_a_typed_topology_wins_over_the_version_in_a_file_of_options():
     typed = {"cluster": "docker", "client": "client-go", "nemesis": ()}
-    assert spec_of("bank", typed | {"topology": str(TIUP)}, {"version": "v7.5.7"}).releases == ("v8.5.4",)
+    assert spec_of("bank", typed | {"topology": str(TIUP)}, {"version": "v7.5.7"}).releases == ("v8.5.8",)
     assert spec_of("bank", typed, {"topology": str(TIUP), "version": "v7.5.7"}).releases == ("v7.5.7",)
 
 
