@@ -107,7 +107,8 @@ def method_words() -> str:
     """Say what the list has, and how far it can be trusted."""
     return (
         "Serious bugs lose data, give wrong data or crash a server, and a patch release fixes them. Open ones are our "
-        f"findings. The list is of {bug_list().dated}, model-labelled from {bug_list().sources}, and not complete. "
+        "findings; we have looked for them in only a few releases. "
+        f"The list is of {bug_list().dated}, model-labelled from {bug_list().sources}, and not complete. "
         "Many bugs need a certain feature. None of them changes the verdict."
     )
 
@@ -132,4 +133,4 @@ def bugs_section(builds: Sequence[Build]) -> Section:
         "certain": bug_rows(certain),
         "possible": bug_rows(possible),
     }
-    return Section("release-bugs", "Known bugs of this release", bugs_line(builds), _SECTION, values, "after anomalies")
+    return Section("release-bugs", "Bugs of this release", bugs_line(builds), _SECTION, values, "after anomalies")

@@ -42,6 +42,7 @@ def test_the_report_names_the_bug_of_ingests_on_its_releases_and_stays_valid(tmp
     folder = recorded(tmp_path, f"v8.5.{patch}")
     assert quorumquake("report", folder.path).returncode == ExitCode.VALID
     assert (INGESTS in folder.report.read_text()) == (3 <= patch <= 7)
+    assert 'href="#release-bugs"' in folder.report.read_text()  # beside the verdict
 
 
 @pytest.mark.long
