@@ -80,7 +80,7 @@ def test_replicas_stay_in_their_zones_unless_somebody_moves_them_by_hand(shell, 
 
 def test_a_node_that_cannot_start_is_reported_with_the_cause(shell):
     broken = shell.folder / "pd.toml"
-    broken.write_text("tso-save-interval = 'no duration'\n")  # a key that only PD checks
+    broken.write_text("max-request-bytes = 'no number'\n")  # a key that only PD checks
     done = shell.run("run", "bank", "--cluster", "docker", "--pd-config", str(broken), *SMALL, *shell.images)
     assert done.returncode == ExitCode.ENVIRONMENT
     assert re.search(r"pd\d refuses its configuration: .+", done.stderr)
