@@ -51,7 +51,7 @@ class Fuzz:
 
     def carry_out(self, name, servers):
         options = ("--seed", "1", "--only-new", *shlex.split(self.options), *servers.options)
-        against = ("--against", servers.upgrade_to) * self.upgrades
+        against = ("--version", servers.upgrade_to, "--against", servers.version) * self.upgrades
         code, output = servers.call(name, "fuzz", "--cluster", "docker", *options, *against, limit_s=LONG_LIMIT_S)
         result = result_of(name, servers, "fuzz", "fuzz.json")
         if code or not result:

@@ -229,7 +229,7 @@ TRIALS = {
     ),
     "backups": Run(f"quorumquake run bank {_BACKUPS} --deep --time-limit 60", needs=(disks,)),
     "backups-upgrade": Run(
-        f"quorumquake run bank {_BACKUPS} --nemesis pause --time-limit 100", needs=(disks, second_version)
+        f"quorumquake run bank {_BACKUPS} --nemesis pause --time-limit 140", needs=(disks, second_version)
     ),
     "backups-epochs": Run(
         f"quorumquake run append {_BACKUPS} --epoch-size 250 --nemesis partition,kill --time-limit 50",
