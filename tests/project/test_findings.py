@@ -49,6 +49,7 @@ RELEASED_ANCHORS = {
 # The options that name a build of the servers, and the words for that build under "Seen on".
 BUILDS = {
     "--version v8.5.4": "v8.5.4",
+    "--version v8.5.8": "v8.5.8",
     "--pd-image pd-a186e0cc --kv-image tikv-8e964719 --version master": "`8e964719`",
     "--pd-image quorumquake-standin/pd --kv-image quorumquake-standin/tikv --version dev": "stand-in",
 }

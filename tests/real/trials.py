@@ -141,7 +141,7 @@ def several_epochs(results):
 
 
 def task_paused(results):
-    return not results.details_of("backups").get("pauses") and (FAILED, "valid, but the task did not pause")
+    return not results.details_of("tikv-backups").get("pauses") and (FAILED, "valid, but the task did not pause")
 
 
 def leaks_judged(results):
@@ -257,7 +257,7 @@ TRIALS = {
         is_finding=True,
     ),
     "log-backup": Reported(
-        "quorumquake run bank --cluster docker --deep --backups --time-limit 3m --seed 2",
+        f"quorumquake run --scenario {_EXAMPLES}/early-log-checkpoint.toml",
         ExitCode.ANOMALY,
         "log-backup-missing-write",
         (disks,),
