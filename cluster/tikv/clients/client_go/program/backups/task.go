@@ -154,10 +154,20 @@ func (c *coordinator) announce(ctx context.Context, r *request, answer *reply) e
 			answer.Pause = failure.ErrorMessage
 		}
 	}
-	if answer.Pause == "" { // a store that dies between its two writes leaves only the pause, in which newer ones say why
-		answer.Pause = fmt.Sprintf("no store has reported an error; the pause says %q", pauses[0].Value)
+	if answer.Pause == "" { // a store writes its error after the pause
+		answer.Pause = reasonIn(pauses[0].Value)
 	}
 	return err
+}
+
+// reasonIn returns the error in the value of a pause. Older releases write an empty value.
+func reasonIn(pause []byte) string {
+	var content struct{ Payload []byte }
+	var failure brpb.StreamBackupError
+	if json.Unmarshal(pause, &content) == nil && failure.Unmarshal(content.Payload) == nil && failure.ErrorMessage != "" {
+		return failure.ErrorMessage
+	}
+	return "no store has reported an error"
 }
 
 // resume ends a pause, and then forgets its reasons.
