@@ -128,10 +128,16 @@ class CleanCopy:
         for line in _bounded_lines(path):
             if not line.endswith(b"\n"):  # the run was killed in the middle of it
                 break
-            entry = msgspec.json.decode(line, type=dict[str, Any])
-            # The workload has made up the values of its operations, and the proof needs them as they are.
-            values = {"value": entry["value"]} if "value" in entry and entry.get("process") != NEMESIS else {}
-            out.write(msgspec.json.encode(self._public(entry | dict.fromkeys(values)) | values) + b"\n")
+            out.write(msgspec.json.encode(self._public_entry(line)) + b"\n")
+
+    def _public_entry(self, line: bytes) -> Any:
+        """Clean a line of a history, or one of a record such as that of the backups, whose entries are lists."""
+        entry = msgspec.json.decode(line, type=dict[str, Any] | list[Any])
+        if isinstance(entry, list):
+            return self._public(entry)
+        # The workload has made up the values of its operations, and the proof needs them as they are.
+        values = {"value": entry["value"]} if "value" in entry and entry.get("process") != NEMESIS else {}
+        return self._public(entry | dict.fromkeys(values)) | values
 
     def _clean_spec(self, path: Path, out: BinaryIO) -> None:
         content = msgspec.json.decode(read_regular(path), type=dict[str, Any])
