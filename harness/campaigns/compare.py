@@ -21,7 +21,7 @@ from quorumquake.harness.core.release_bugs import Build, only_in
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
-from quorumquake.harness.outcomes.comparison import AFTER, ComparedRun, Side, UpgradeRuns, compare_sides
+from quorumquake.harness.outcomes.comparison import AFTER, ComparedRun, Comparison, Side, UpgradeRuns, compare_sides
 from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.outcomes.upgrade_costs import costs_of
 from quorumquake.harness.run.stored import check_of, judge_run
@@ -83,9 +83,7 @@ def compare(
     comparison = compare_sides(a, b, notes + on_searches, is_cost=only_b_upgrades, upgrade=upgrade, lockstep=lockstep)
     if not comparison.differences:
         raise UsageError(f"{path_a} and {path_b} have no number in common: on one side no run of a test has ended")
-    old, new = map(_builds_in, folders)
-    if old and new:
-        comparison.mended, comparison.brought = only_in(old, new), only_in(new, old)
+    _add_known_bugs(comparison, *map(_builds_in, folders))
     show(as_json(comparison) if typed.get("format") == "json" else comparison_text(comparison, page))
     if page is None:
         return comparison.code
@@ -99,8 +97,15 @@ def _read_side(
         _read_run(folder, spec, _read_results(folder, known), test_of(spec))
         for folder, spec in zip(folders, specs, strict=True)
     ]
-    known_bugs = {KNOWN_BUGS: line} if (line := bugs_line(_builds_in(folders))) else {}
-    return Side(path, merged_facts(map(run_facts, folders)) | known_bugs, runs)
+    return Side(path, merged_facts(map(run_facts, folders)), runs)
+
+
+def _add_known_bugs(comparison: Comparison, old: Sequence[Build], new: Sequence[Build]) -> None:
+    for side, builds in ((comparison.a, old), (comparison.b, new)):
+        if builds:
+            side.facts[KNOWN_BUGS] = bugs_line(builds)
+    if old and new:
+        comparison.mended, comparison.brought = only_in(old, new), only_in(new, old)
 
 
 def _builds_in(folders: Sequence[RunFolder]) -> list[Build]:

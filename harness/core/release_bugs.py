@@ -93,11 +93,16 @@ class Build(NamedTuple):
         return bool(commit and self.commits and all(each.startswith(commit) for each in self.commits))
 
     @property
+    def has_image_of_release(self) -> bool:
+        """Whether its image is PingCAP's for the version that it reports."""
+        return self.is_published and self.tag == self.name
+
+    @property
     def is_release(self) -> bool:
         """Whether it is a release that the list covers, and not a hotfix, a nightly or a build of the user."""
         if self.is_own or self.name not in bug_list().commits[self.component]:
             return False
-        if self.is_published and self.tag == self.name:
+        if self.has_image_of_release:
             return True
         return self.has_commit_of_release if self.commits else self.tag in ("", self.name)
 
@@ -105,8 +110,7 @@ class Build(NamedTuple):
     def may_precede_release(self) -> bool:
         """Whether it may lack the fixes of its own version. A branch gets its next version before that release."""
         is_hotfix = self.tag.startswith(f"{self.name}-")
-        is_published = self.is_published and self.tag == self.name
-        return not (self.is_release or self.has_commit_of_release or is_hotfix or is_published)
+        return not (self.is_release or self.has_commit_of_release or self.has_image_of_release or is_hotfix)
 
 
 class KnownBug(msgspec.Struct, frozen=True):
