@@ -18,6 +18,7 @@ import msgspec
 
 from quorumquake.checkers.feed.checker import FeedChecker
 from quorumquake.harness.core import feed
+from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.time import MILLISECOND
@@ -80,7 +81,7 @@ def main(events: str = "1000000") -> None:
         size = file.tell()
         file.seek(0)
         started = time.process_time()
-        verdict = FeedChecker(lambda: file, 100 * len(KEYS)).check(history, CheckContext())
+        verdict = FeedChecker(FEED.parse(file), 100 * len(KEYS)).check(history, CheckContext())
         took = time.process_time() - started
     if verdict.valid is not True:
         sys.exit(f"the record must be valid: {verdict.note or verdict.anomalies[0].explanation}")

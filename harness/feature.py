@@ -12,7 +12,7 @@ import enum
 import pkgutil
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, TypeVar
 
 from quorumquake.cluster.api import Cluster, Store
 from quorumquake.cluster.api.store import CollectsGarbage
@@ -20,6 +20,7 @@ from quorumquake.harness.config.epoch_sizes import why_no_epochs
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Generator, Section, Watcher, Workload
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.record import Record, Writer
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.run_folder import RunFolder
@@ -36,6 +37,8 @@ if TYPE_CHECKING:  # a client process needs none of these
 Observer = Callable[[Op], None]
 NemesisOps = Mapping[str, Callable[[Op], Awaitable[Op]]]
 BackgroundTask = Coroutine[Any, Any, None]
+E = TypeVar("E")
+
 Phase = Literal[
     "load",  # the operations that the workload draws
     "paced load",  # the load at the rate of the run, without a time limit
@@ -125,9 +128,11 @@ class Run:
             ts = feature.limit_safe_point(ts)
         return ts
 
-    def attach(self, name: str) -> list[bytes]:
-        """Return a list for the lines of a file, in a run without a folder. ``History.attachments`` will have it."""
-        return self._state.attachments.setdefault(name, [])
+    def writer(self, record: Record[E]) -> Writer[E]:
+        """Return a writer for a record. In a run without a folder, ``History.attachments`` will have the lines."""
+        if self.folder is None:
+            return Writer(self._state.attachments.setdefault(record.name, []))
+        return record.writer(self.folder)
 
     def stop(self, how: StopMode, reason: str) -> None:
         """End the run early. Of several calls with the same ``how``, the first reason counts."""

@@ -24,11 +24,11 @@ from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
 from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.text import count, duration, either, instant, length, listed, period, printable
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
 from quorumquake.harness.outcomes.known import entries_of
@@ -89,7 +89,7 @@ def write_run_report(folder: RunFolder, history: History, sections: Sections, tr
     if isinstance(history, LongHistory):
         page = _render_long_run(folder, results, history, spec, added)
     else:
-        leaders = read_leaders(folder.leaders)
+        leaders = read_leaders(folder)
         logs = NodeLogs.open(folder)
         page = render_report(
             results, history, spec, leaders, logs, facts=run_facts(folder), sections=added, folder=folder
@@ -199,7 +199,7 @@ def _render_long_run(
     results = with_leading_first(results)
     seen = overview(history, _threads(spec))
     outline = history.outline
-    moves = leader_moves(leader_terms(read_leaders(folder.leaders)), seen.causes)
+    moves = leader_moves(leader_terms(read_leaders(folder)), seen.causes)
     absent = ("all_steps", "window", "logs_left_out", "balances")
     return _render(
         results,

@@ -6,18 +6,17 @@ import contextlib
 import heapq
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import zip_longest
-from pathlib import Path
+from itertools import islice, zip_longest
 from typing import Final
 
 import msgspec
 
+from quorumquake.harness.core.leaders import EVERY_NS, LEADERS, LeaderChange
+from quorumquake.harness.core.record import Folder, UnusableRecord
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
-from quorumquake.harness.history.leaders import EVERY_NS, LeaderChange
-from quorumquake.harness.history.run_folder import open_regular
 
-_BYTES: Final = 32_000_000  # of the file that are read, about 500,000 changes
+_MOST: Final = 500_000  # changes that are read
 
 
 class Term(msgspec.Struct, frozen=True):
@@ -48,18 +47,11 @@ class LeaderMove(msgspec.Struct, frozen=True):
     faults: tuple[InjectedFault, ...]
 
 
-def read_leaders(path: Path) -> list[LeaderChange]:
+def read_leaders(folder: Folder) -> list[LeaderChange]:
     """Return the changes in ``leaders.jsonl``, without damaged lines; none if there is no such file."""
-    try:
-        with open_regular(path) as file:
-            content = file.read(_BYTES)
-    except OSError:
-        return []
     found: list[LeaderChange] = []
-    decode = msgspec.json.Decoder(LeaderChange).decode
-    for line in content.splitlines():
-        with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError):
-            found.append(decode(line))
+    with contextlib.suppress(UnusableRecord):
+        found.extend(islice(LEADERS.read(folder).sound(), _MOST))
     return sorted(found, key=lambda change: change.time)
 
 

@@ -15,10 +15,11 @@ from typing import BinaryIO, Final
 
 import msgspec
 
+from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.text import instant, period, printable
 from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.history.faults import InjectedFault
-from quorumquake.harness.history.run_folder import RunFolder, open_regular, read_if_sound
+from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
 from quorumquake.reports.operations import OpView
 
 AROUND_NS: Final = SECOND  # before and after a moment

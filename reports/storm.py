@@ -7,10 +7,10 @@ from typing import Final
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.op import STORM
+from quorumquake.harness.core.storm_record import read_storm
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.storm_record import read_storm
 
 _SHOWN: Final = 10  # suspects
 _ROWS: Final = {
@@ -45,7 +45,7 @@ def storm_sections(results: Results, folder: RunFolder) -> list[Section]:
     if MEASURED not in (details := results.details_of(STORM)):
         return []
     numbers = {**details, **details["outcomes"]}
-    suspects = [each for each in read_storm(folder.storm).programs if each.obstacles]
+    suspects = [each for each in read_storm(folder).programs if each.obstacles]
     suspects.sort(key=lambda each: each.outcome != "parked")
     values = {
         "rows": [(f"{numbers[name]:,}", words) for name, words in _ROWS.items() if name in numbers],

@@ -12,6 +12,7 @@ from quorumquake.checkers.client_library import CLIENT_LIBRARY
 from quorumquake.checkers.library.blame import CLIENT_DAMAGE
 from quorumquake.checkers.models import weakest_broken
 from quorumquake.checkers.run.stats import NOTABLE_NS
+from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.text import (
     count,
     duration,
@@ -24,7 +25,6 @@ from quorumquake.harness.core.text import (
 )
 from quorumquake.harness.core.verdict import Results, Validity, code_of
 from quorumquake.harness.history.kept_data import describe_kept_data
-from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.harness.outcomes.known import entries_of
@@ -39,11 +39,10 @@ from quorumquake.reports.epoch_words import epoch_lines
 from quorumquake.reports.fault_wording import outage_faults
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
 from quorumquake.reports.leading import with_leading_first
-from quorumquake.reports.leaks import leak_sentence, leak_totals, reported_leaks
+from quorumquake.reports.advisory import finding_sentence
 from quorumquake.reports.model_table import as_text, boundary_words, promised, read_levels
 from quorumquake.reports.reach import missed_line, reach_lines
 from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
-from quorumquake.reports.rules import rule_totals
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.story.model import Story
 from quorumquake.reports.story.summary import beside_story, leads
@@ -110,8 +109,9 @@ def run_text(
     for name, words in filter(itemgetter(1), (("requests", request_counts(results)), ("modes", modes_used(results)))):
         page.entry(name, words)
     _add_availability(page, seen, leaders)
-    _add_reach(page, results)
-    _add_leaks(page, results)
+    for number, words in enumerate(reach_lines(results)):
+        page.entry("" if number else "reached", words)
+    _add_advisories(page, results)
     _add_exits(page, results)
     _add_client(page, results)
     _add_checkers(page, results)
@@ -125,19 +125,14 @@ def run_text(
     return page.text()
 
 
-def _add_leaks(page: Page, results: Results) -> None:
-    if results.leaks:
-        page.entry("leaks", leak_totals(results.leaks))
-    for leak in reported_leaks(results):
-        page.entry("", leak_sentence(leak))
-
-
-def _add_reach(page: Page, results: Results) -> None:
-    """Add what the servers did, and how much of it the rules have checked."""
-    for number, words in enumerate(reach_lines(results)):
-        page.entry("" if number else "reached", words)
-    if results.rules:
-        page.entry("rules", rule_totals(results.rules))
+def _add_advisories(page: Page, results: Results) -> None:
+    """Add what each advisory check has judged, and its findings that stand nowhere else on the page."""
+    reported = results.only_reported()
+    for advisory in results.advisories():
+        page.entry(advisory.check, advisory.totals)
+        for finding in advisory.found:
+            if finding in reported and not finding.rule:
+                page.entry("", finding_sentence(finding))
 
 
 def _add_run_folder(page: Page, run: Path, replay_options: Sequence[str]) -> None:

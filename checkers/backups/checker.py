@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from codecs import BOM_UTF8
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, TypeVar
-
-import msgspec
 
 from quorumquake.checkers.backups.commits import Commits
 from quorumquake.checkers.backups.copies import CopyCheck
@@ -19,9 +16,9 @@ from quorumquake.checkers.invariants import MEASURED
 from quorumquake.harness.core import backups
 from quorumquake.harness.core.feed import Attempt, Began, Complete, Stuck
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
+from quorumquake.harness.core.record import Entries, UnusableRecord
 from quorumquake.harness.core.text import count, instant, printable
 from quorumquake.harness.core.verdict import Verdict
-from quorumquake.harness.history.run_folder import BACKUPS, RunFolder, open_regular
 
 T = TypeVar("T")
 
@@ -34,35 +31,19 @@ class BackupChecker:
 
     name = NAME
 
-    def __init__(self, folder: RunFolder | None, *, is_bank: bool = False) -> None:
-        self._folder = folder
+    def __init__(self, entries: Entries[backups.Entry], *, is_bank: bool = False) -> None:
+        self._entries = entries
         self._is_bank = is_bank
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Return the verdict. It is unknown if the record is damaged, because a lost line can look like an anomaly."""
         del history, context
-        if self._folder is None:
-            return Verdict(NAME, "unknown", note=f"the history was given without its {BACKUPS}")
         try:
-            with open_regular(self._folder.backups) as file:
-                return judge(_decoded(file), is_bank=self._is_bank)
-        except OSError as error:
-            return Verdict(NAME, "unknown", note=f"{BACKUPS} cannot be read: {error.strerror or error}")
-        except ValueError as error:
-            return Verdict(NAME, "unknown", note=f"{BACKUPS} is damaged: {error}")
-
-
-def _decoded(lines: Iterable[bytes]) -> list[backups.Entry]:
-    """Return the entries, without a last line that a kill has cut short. Raises ValueError."""
-    decode = msgspec.json.Decoder(backups.Entry).decode
-    entries = []
-    for number, line in enumerate(lines, start=1):
-        try:
-            entries += [] if line.isspace() else [decode(line.removeprefix(BOM_UTF8))]
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            if line.endswith(b"\n"):
-                raise ValueError(f"line {number:,}: {error}") from None
-    return entries
+            return judge(list(self._entries), is_bank=self._is_bank)
+        except UnusableRecord as error:
+            return Verdict(NAME, "unknown", note=str(error))
+        except ValueError as error:  # from the text of a value
+            return Verdict(NAME, "unknown", note=f"{backups.BACKUPS.name} is damaged: {error}")
 
 
 def _all(kind: type[T], entries: Iterable[object]) -> list[T]:

@@ -7,15 +7,11 @@ to be subscribed without a gap, and above every safe point, can make an anomaly.
 
 from __future__ import annotations
 
+import contextlib
 from bisect import bisect_right
-from codecs import BOM_UTF8
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, islice
-from types import NoneType
+from collections.abc import Callable, Iterable
 from typing import Any, Final, cast
-
-import msgspec
 
 from quorumquake.checkers.feed.commits import COMMIT_TS, Commits, Write, report_missing
 from quorumquake.checkers.feed.copy import Copy
@@ -24,6 +20,7 @@ from quorumquake.checkers.feed.subscriptions import Progress, Subscription
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.harness.core import feed
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
+from quorumquake.harness.core.record import Entries, UnusableRecord
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
@@ -33,7 +30,6 @@ from quorumquake.harness.system.tuning import no_garbage_collection
 NAME: Final = "change-feed"
 KEPT_NS: Final = 60 * SECOND  # three times as long as an operation may take
 POINTS: Final = 400  # of a curve in the report
-_BATCH: Final = 256  # lines that are decoded at once
 _LAST_TS: Final = 1 << 64
 
 
@@ -41,14 +37,14 @@ class FeedChecker:
     """Checks the promises of the change feed.
 
     Args:
-        lines: returns the lines of ``feed.jsonl``.
+        entries: those of ``feed.jsonl``.
         bank_total: the money in all accounts, if the workload is the bank.
     """
 
     name = NAME
 
-    def __init__(self, lines: Callable[[], Iterable[bytes]], bank_total: int | None = None) -> None:
-        self._lines = lines
+    def __init__(self, entries: Entries[feed.Entry], bank_total: int | None = None) -> None:
+        self._entries = entries
         self._bank_total = bank_total
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
@@ -57,9 +53,11 @@ class FeedChecker:
         reading = _Reading(self._bank_total)
         with no_garbage_collection():
             try:
-                reading.read(chain.from_iterable(_decoded(iter(self._lines()))))
-            except OSError as error:
-                reading.doubt = f"the record of the change feed cannot be read: {error.strerror or error}"
+                reading.read(self._entries)
+            except UnusableRecord as error:
+                reading.doubt = str(error)
+            except _Unusable as error:
+                reading.doubt = f"{feed.FEED.name} is unusable from line {self._entries.line:,} on: {error}"
             details = reading.finish()
         reading.found.link(cast("History", history))
         return reading.found.verdict(NAME, reading.doubt, details=details)
@@ -68,7 +66,8 @@ class FeedChecker:
 def anomalies_in(entries: Iterable[feed.Entry]) -> list[Anomaly]:
     """Return the anomalies of a record that belongs to no history. It need not be complete."""
     reading = _Reading(None)
-    reading.read(entries)
+    with contextlib.suppress(_Unusable):
+        reading.read(entries)
     reading.finish()
     return reading.found.anomalies
 
@@ -99,7 +98,7 @@ class _Reading:
         self._counts: Counter[str] = Counter()
         self._endings: Counter[str] = Counter()
 
-    def read(self, entries: Iterable[feed.Entry | None]) -> None:
+    def read(self, entries: Iterable[feed.Entry]) -> None:
         handlers: dict[type, Callable[[Any], None]] = {
             feed.Attempt: self._attempt,
             feed.Outcome: self._commits.conclude,
@@ -112,15 +111,9 @@ class _Reading:
             feed.Tick: self._tick,
             feed.Stuck: self._give_up,
             feed.Complete: self._complete,
-            NoneType: lambda _: None,
         }
-        number = 1
-        try:
-            for entry in entries:
-                handlers[type(entry)](entry)
-                number += 1
-        except (msgspec.DecodeError, UnicodeDecodeError, _Unusable) as error:
-            self.doubt = f"the record of the change feed is unusable from line {number:,} on: {error}"
+        for entry in entries:
+            handlers[type(entry)](entry)
 
     def _begin(self, began: feed.Began) -> None:
         self._commits.first_ts = began.ts
@@ -252,16 +245,6 @@ class _Reading:
         if not self._commits.taken:
             return "no transaction committed, so the change feed had nothing to send"
         return "" if self._advanced_under_load else "the change feed did not advance before the main phase ended"
-
-
-def _decoded(lines: Iterator[bytes]) -> Iterator[Iterable[feed.Entry | None]]:
-    """Yield the entries in batches, with None for a blank line. A damaged line raises its error only at its turn."""
-    decode = msgspec.json.Decoder(feed.Entry).decode
-    while batch := list(islice(lines, _BATCH)):
-        try:
-            yield list(map(decode, batch))
-        except (msgspec.DecodeError, UnicodeDecodeError):
-            yield (None if line.isspace() else decode(line.removeprefix(BOM_UTF8)) for line in batch)
 
 
 def _all_arrived(commits: int) -> str:

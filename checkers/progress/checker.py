@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterator
 from typing import Final, cast
 
 import msgspec
@@ -15,13 +15,13 @@ from quorumquake.checkers.progress.availability import Availability
 from quorumquake.checkers.progress.explain import explain, summary_of
 from quorumquake.checkers.progress.stalls import StallFinder
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.probes import Begin, Comparison, End, Entry, ReplicaRecords, Sweep
+from quorumquake.harness.core.probes import PROBES, Begin, Comparison, End, Entry, ReplicaRecords, Sweep
+from quorumquake.harness.core.record import Entries, UnusableRecord
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.run_folder import PROBES
 
 NAME: Final = "progress"
 DIVERGED: Final = "diverged-records"
@@ -31,12 +31,12 @@ _FOREIGN: Final = "the run did not create this cluster, so it knows neither its 
 
 
 class ProgressChecker:
-    """Reports stalls, and replicas whose records differ. ``read`` returns the record's lines, or raises OSError."""
+    """Reports stalls, and replicas whose records differ."""
 
     name = NAME
 
-    def __init__(self, read: Callable[[], Iterable[bytes]]) -> None:
-        self._read = read
+    def __init__(self, record: Entries[Entry]) -> None:
+        self._record = record
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Judge the record up to its end, or up to a damaged line."""
@@ -44,7 +44,7 @@ class ProgressChecker:
         begin = next(entries)
         if not isinstance(begin, Begin):
             reason = begin.failure if isinstance(begin, End) else ""
-            return Verdict(NAME, "unknown", note=reason or f"{PROBES} lacks its first line")
+            return Verdict(NAME, "unknown", note=reason or f"{PROBES.name} lacks its first line")
         finder = StallFinder(begin.bound_ms * MILLISECOND)
         availability = Availability()
         found = FoundAnomalies()
@@ -83,23 +83,18 @@ class ProgressChecker:
 
     def _entries(self) -> Iterator[Entry]:
         """Yield the entries. If they end early, yield an ``End`` that says why."""
-        decoder = msgspec.json.Decoder(Entry)
-        number = time = 0
+        time = 0
         try:
-            for line in self._read():
-                number += 1
-                if text := line.removeprefix(b"\xef\xbb\xbf").strip():
-                    entry = decoder.decode(text)
-                    if isinstance(entry, Sweep):
-                        _require_plausible(entry, time)
-                        time = entry.end
-                    yield entry
-        except OSError as error:
-            yield End(f"{PROBES} cannot be read: {error.strerror}")
-        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-            yield End(f"line {number} of {PROBES} is damaged: {printable(str(error))}")
+            for entry in self._record:
+                if isinstance(entry, Sweep):
+                    if why := _why_implausible(entry, time):
+                        raise self._record.damage(why)
+                    time = entry.end
+                yield entry
+        except UnusableRecord as error:
+            yield End(str(error))
         else:
-            yield End(f"{PROBES} ends before the probes did")
+            yield End(f"{PROBES.name} ends before the probes did")
 
 
 def comparable(comparison: Comparison) -> Iterator[tuple[str, str]]:
@@ -123,11 +118,12 @@ def difference_in(comparison: Comparison) -> str:
     return ""
 
 
-def _require_plausible(sweep: Sweep, last_end: int) -> None:
+def _why_implausible(sweep: Sweep, last_end: int) -> str:
     if not last_end <= sweep.start <= sweep.end:  # a repeated line must not count twice
-        raise ValueError("its time goes back")
+        return "its time goes back"
     if any(len({node for each in attempt.voters for node in each}) > _MOST_VOTERS for attempt in sweep.attempts):
-        raise ValueError(f"a region has more than {_MOST_VOTERS} voters")
+        return f"a region has more than {_MOST_VOTERS} voters"
+    return ""
 
 
 def add_timed(found: FoundAnomalies, name: str, text: str, start: int, end: int) -> None:

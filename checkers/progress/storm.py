@@ -10,13 +10,14 @@ from typing import Any, Final
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.progress.checker import DIVERGED, add_timed, comparable, difference_in
+from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import SETTLE, STORM
+from quorumquake.harness.core.storm_record import STORM_RECORD, RangeProgram, read_storm
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.run_folder import STORM_RECORD, RunFolder, open_regular
-from quorumquake.harness.history.storm_record import RangeProgram, read_storm
+from quorumquake.harness.history.run_folder import RunFolder
 
 # The fields identify an event, which all replicas log, and log again after a restart.
 _LOGGED: Final = {
@@ -39,8 +40,8 @@ class StormChecker:
         """Judge the record, and count what the storm has reached."""
         del context
         if self._folder is None:
-            return Verdict(STORM, "unknown", note=f"the history was given without its {STORM_RECORD}")
-        programs, failure = read_storm(self._folder.storm)
+            return Verdict(STORM, "unknown", note=f"the history was given without its {STORM_RECORD.name}")
+        programs, failure = read_storm(self._folder)
         found = FoundAnomalies()
         for comparison in (each for program in programs for each in program.comparisons):
             if text := difference_in(comparison):

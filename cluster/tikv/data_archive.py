@@ -18,9 +18,9 @@ from typing import IO, Any, Final
 from quorumquake.cluster.tikv.layout import CONFIG, FOLDER
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.kept_data import MOST_BYTES
-from quorumquake.harness.history.run_folder import open_regular
 from quorumquake.harness.system.memory import GB, MB, amount
 
 MOST_UNPACKED: Final = 20 * GB  # of all servers together

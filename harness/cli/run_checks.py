@@ -112,5 +112,5 @@ def run_output(
             untested=untested,
             is_report_stale=is_report_stale,
         )
-    leaders = read_leaders(folder.leaders)
+    leaders = read_leaders(folder)
     return run_text(results, seen, leaders=leaders, report=report, run=folder.path, replay_options=options, story=story)

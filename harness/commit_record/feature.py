@@ -7,12 +7,13 @@ from pathlib import Path
 from typing import Any, ClassVar, Final, cast
 
 from quorumquake.cluster.api import Store
-from quorumquake.harness.commit_record.record import FeedRecord, SharedFile
+from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.commit_record.store import RecordedStore, Recording
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, each, later, phases
 from quorumquake.harness.core.interfaces import Context, Generator, Workload
+from quorumquake.harness.core.record import Record, Writer
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.feature import Feature, Phase, Settings
 from quorumquake.harness.tested_system import system_of
@@ -36,7 +37,7 @@ class RecordsCommits(Feature):
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)
-        self._file: SharedFile | None = None
+        self._writer: Writer[Any] | None = None
         self._path = ""
 
     def recording(self) -> Recording | None:
@@ -51,11 +52,12 @@ class RecordsCommits(Feature):
         """Note that the last operation has ended, and return whether the record has ended too."""
         raise NotImplementedError
 
-    def open_file(self, path: Path) -> Callable[[bytes], None]:
-        """Return the function that appends a line to the record. The client processes will append there too."""
-        self._path = str(path.absolute())
-        self._file = SharedFile(self._path)
-        return self._file.append
+    def open_record(self, record: Record[Any]) -> Callable[[Any], None]:
+        """Return the function that appends an entry. The client processes will append to the same file."""
+        if self.run.folder is not None:
+            self._path = str(record.path(self.run.folder).absolute())
+        self._writer = self.run.writer(record)
+        return self._writer.add
 
     def refuse(self, workload: Workload) -> None:
         """Refuse the runs whose commits cannot be recorded."""
@@ -92,8 +94,8 @@ class RecordsCommits(Feature):
 
     def close(self) -> None:
         """Close the file."""
-        if self._file is not None:
-            self._file.close()
+        if self._writer is not None:
+            self._writer.close()
 
     def client_context(self, process: int) -> ClientContext | None:
         """Tell a client process how to record."""
@@ -110,5 +112,5 @@ class RecordsCommits(Feature):
         if context is None:
             return self.recording()
         path, prefix, began_ts, garbage_limit = context
-        self._file = self._file or SharedFile(path)
-        return Recording(self.record_class(prefix.encode("latin-1"), self._file.append), began_ts, garbage_limit)
+        self._writer = self._writer or Writer(Path(path))
+        return Recording(self.record_class(prefix.encode("latin-1"), self._writer.add), began_ts, garbage_limit)

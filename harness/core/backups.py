@@ -13,6 +13,7 @@ from typing import Final, Literal
 import msgspec
 
 from quorumquake.harness.core import feed
+from quorumquake.harness.core.record import Record
 
 POLL_MS: Final = 1_000  # the least time between two entries ``Waited``
 
@@ -184,3 +185,4 @@ class Failed(feed.Line):
 OfClients = feed.Attempt | feed.Outcome | feed.SafePoint
 OfRun = feed.Began | feed.Tick | feed.Stuck | feed.Complete | Settled
 Entry = OfClients | OfRun | Flushed | Announced | Paused | Waited | Summed | Restored | Ingested | Found | Failed
+BACKUPS: Final = Record[Entry]("backups.jsonl", Entry)

@@ -13,6 +13,8 @@ from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.core.record import Record
+
 END: Final = "\u0100"  # follows every key
 ABSENT: Final = ""  # the value of a key that is deleted or was never written; TiKV stores no empty values for us
 HEAD: Final = 32  # bytes of a value that stay readable
@@ -155,3 +157,4 @@ class Complete(Line):
 
 
 Entry = Attempt | Outcome | Read | SafePoint | Began | Opened | Received | Closed | Tick | Stuck | Complete
+FEED: Final = Record[Entry]("feed.jsonl", Entry)

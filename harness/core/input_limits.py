@@ -5,8 +5,10 @@ A reader checks a limit before it spends the time or the memory that the limit p
 
 from __future__ import annotations
 
+import errno
 import os
 import re
+import stat
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -88,6 +90,19 @@ YAML_NESTING: Final = InputLimit(40, "levels")
 # The other files of a run folder, and tallies.
 RECORD_SIZE: Final = InputLimit(256, MIB, "QUORUMQUAKE_MAX_RECORD_MIB")
 RECORD_NESTING: Final = InputLimit(600, "levels")  # results quote the values of a history
+
+
+def open_regular(path: Path) -> BinaryIO:
+    """Open a file of a run folder to read it.
+
+    Raises:
+        OSError: it cannot be read, or is not a regular file: reading a pipe might never end.
+    """
+    fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+    if not stat.S_ISREG(os.fstat(fd).st_mode):
+        os.close(fd)
+        raise OSError(errno.EINVAL, "not a regular file", str(path))
+    return os.fdopen(fd, "rb")
 
 
 def read_limited(file: BinaryIO, path: Path, limit: InputLimit) -> bytes:

@@ -6,7 +6,13 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-LEAKED: Final = "leaked-"  # begins the name of each leak
+from quorumquake.harness.core.advisory import Advisory
+from quorumquake.harness.core.anomaly import Anomaly
+from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.usage import Usage
+
+from quorumquake.harness.core.record import Folder, Record
+
 LEAK_CHECKER: Final = "leaks"
 NO_GAUGE: Final = "its release has no gauge for them"  # a reason in ``Reading.unseen``; stored records have this text
 
@@ -48,20 +54,6 @@ HOLDINGS: Final = {
     REPLICAS: Holding("leaked-replicas", "removed replicas", follows_regions=True),
     RANGES: Holding("leaked-replicas", "key ranges of destroyed replicas", follows_regions=True),
 }
-# The fields of ``Usage`` in words.
-MEASURES: Final = {"memory": "memory", "threads": "threads", "files": "open files", "disk": "disk space"}
-IN_BYTES: Final = ("memory", "disk")
-
-
-class Usage(msgspec.Struct, frozen=True, tag="usage", omit_defaults=True):
-    """What the process of a store uses at a time of the history, in ns. None: it was not measured."""
-
-    time: int
-    node: str
-    memory: int | None = None
-    threads: int | None = None
-    files: int | None = None
-    disk: int | None = None
 
 
 class Idle(msgspec.Struct, frozen=True, tag="idle"):
@@ -94,3 +86,48 @@ class Reading(msgspec.Struct, frozen=True, tag="reading", omit_defaults=True):
 
 
 Entry = Usage | Idle | Reading
+USAGE: Final = Record[Entry]("usage.jsonl", Entry)
+
+
+def read_usage(folder: Folder) -> list[Entry]:
+    """Return the entries; none if the run has no such file.
+
+    Raises:
+        UnusableRecord: the file is damaged. A lost reading of zero could look like a leak.
+    """
+    return list(USAGE.read(folder)) if USAGE.path(folder).exists() else []
+
+
+class Leaks(msgspec.Struct):
+    """What the idle stores held at the end of a run. The keys are those of ``HOLDINGS`` and ``usage.MEASURES``.
+
+    Attributes:
+        found: the leaks, whether or not they fail the run.
+        released: the stores that have given each holding back.
+        not_judged: the other stores, with the reasons.
+        peaks: the most that any store used during the run.
+        without_gauge: the holdings of ``not_judged`` that the release of no store can show.
+    """
+
+    found: list[Anomaly] = []
+    released: dict[str, list[str]] = {}
+    not_judged: dict[str, str] = {}
+    peaks: dict[str, int] = {}
+    without_gauge: list[str] = []
+
+    def advisory(self) -> Advisory:
+        """Return what all reports say of these results."""
+        if not self.released and not self.found:
+            why = printable(next(iter(self.not_judged.values()), ""), 200)
+            return Advisory(LEAK_CHECKER, f"no leak was judged: {why}", why_unjudged=why or "no store was measured")
+        judged = sum(name in self.released or name not in self.not_judged for name in HOLDINGS)
+        totals = (
+            f"{count(len(self.found), 'leak') if self.found else 'no leak'}; {judged} of {len(HOLDINGS)} kinds judged"
+        )
+        if self.without_gauge:
+            totals += f"; this release cannot show {len(self.without_gauge)}"
+        unjudged = self.not_judged.keys() - self.released.keys() - set(self.without_gauge)
+        unshown = [
+            f"this release cannot show leaked {HOLDINGS[name].noun}" for name in self.without_gauge if name in HOLDINGS
+        ]
+        return Advisory(LEAK_CHECKER, totals, self.found, limits=["some leaks not judged"] * bool(unjudged) + unshown)

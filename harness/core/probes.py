@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.core.record import Record
 from quorumquake.harness.core.stall_bound import Timers
 
 Kind = Literal["timestamps", "region", "key", "resolved-ts", "replica", "library"]
@@ -153,3 +154,4 @@ class End(msgspec.Struct, frozen=True, tag="end"):
 
 
 Entry = Begin | Sweep | Comparison | End
+PROBES: Final = Record[Entry]("probes.jsonl", Entry)

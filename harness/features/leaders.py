@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
-import msgspec
-
 from quorumquake.harness.core.errors import describe
+from quorumquake.harness.core.leaders import EVERY_NS, LEADERS, changes
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.feature import BackgroundTask, Feature
-from quorumquake.harness.history.leaders import EVERY_NS, changes
+from quorumquake.harness.history.run_folder import RunFolder
 
 
 class LeaderWatch(Feature):
@@ -23,9 +20,9 @@ class LeaderWatch(Feature):
 
     def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask:
         assert self.run.folder is not None
-        return self._watch(self.run.folder.leaders, clock)
+        return self._watch(self.run.folder, clock)
 
-    async def _watch(self, path: Path, clock: Clock) -> None:
+    async def _watch(self, folder: RunFolder, clock: Clock) -> None:
         faults = self.run.cluster.faults
         known: dict[str, str] = {}
         failed = False
@@ -34,12 +31,11 @@ class LeaderWatch(Feature):
                 await faults.look()
                 now = dict(faults.leaders())
                 if found := changes(known, now, clock.now()):
-                    with path.open("ab") as file:
-                        file.write(b"".join(msgspec.json.encode(change) + b"\n" for change in found))
+                    LEADERS.append(folder, found)
                 known = now
             except Exception as error:  # noqa: BLE001 (the run goes on, and the next second may be better)
                 if not failed:
-                    gap = f"{path.name} has a gap at {clock.now() / SECOND:.1f} s"
+                    gap = f"{LEADERS.name} has a gap at {clock.now() / SECOND:.1f} s"
                     self.run.warn(f"{gap}: {describe(error)[0]}")
                 failed = True
             await clock.sleep_until(clock.now() + EVERY_NS)

@@ -8,21 +8,18 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable
 from typing import Final
 
-import msgspec
-
 from quorumquake.checkers.leaks import judge_leaks, standing_of
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
 from quorumquake.harness.core.interfaces import Section, Workload
-from quorumquake.harness.core.leaks import HOLDINGS, LEAK_CHECKER, REPLICAS, Entry, Idle, Reading
+from quorumquake.harness.core.leaks import HOLDINGS, LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading, read_usage
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.core.verdict import Leaks, Results, Verdict
 from quorumquake.harness.feature import CheckCase, Feature, Settings
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.usage import read_usage
 
 _SAMPLE_S: Final = 5.0
 _SAMPLES: Final = 1000  # a long run measures less often, and adds about this many samples whenever its length triples
@@ -53,7 +50,7 @@ class LeakWatch(Feature):
         if holdings is None or self.run.folder is None:
             return False
         self._holdings = holdings
-        self._path = self.run.folder.usage
+        self._folder = self.run.folder
         self._has_settled = False
         self._has_failed = False
         return True
@@ -83,11 +80,10 @@ class LeakWatch(Feature):
         """Append the entries of this work. An error only leaves a gap in the record, and so a holding unjudged."""
         try:
             async for entries in work:
-                with self._path.open("ab") as file:
-                    file.write(msgspec.json.Encoder().encode_lines(entries))
+                USAGE.append(self._folder, entries)
         except (QuorumquakeError, OSError) as error:
             if not self._has_failed:
-                self.run.warn(f"{self._path.name} is incomplete: {describe(error)[0]}")
+                self.run.warn(f"{USAGE.name} is incomplete: {describe(error)[0]}")
             self._has_failed = True
 
     async def _sample(self) -> AsyncIterator[Iterable[Entry]]:
@@ -141,9 +137,9 @@ class LeakWatch(Feature):
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
-        from quorumquake.reports.usage import usage_sections  # noqa: PLC0415 (slow, and a check does not need it)
+        from quorumquake.reports.leaks import leak_sections  # noqa: PLC0415 (slow, and a check does not need it)
 
-        return usage_sections(results, folder)
+        return leak_sections(results, folder)
 
 
 def _verdict_on(leaks: Leaks) -> Verdict:

@@ -13,12 +13,12 @@ import msgspec
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.reach import ELECTIONS, MERGES, SPLITS, Reach
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import CheckCase, Feature
-from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.run_folder import RunFolder, read_json
 from quorumquake.reports.reach import reach_section
 
@@ -37,7 +37,7 @@ class ReachWatch(Feature):
             return False
         self._meter = meter
         self._folder = self.run.folder
-        self._elections = _Elections(self._folder.leaders)
+        self._elections = _Elections(LEADERS.path(self._folder))
         self._errors: list[str] = []
         self._moved = 0  # leaders, by ``settle``
         return True
@@ -112,7 +112,7 @@ class _Elections:
         with self._leaders.open("rb") as file:
             file.seek(self._read)
             new = file.read()
-        changes = msgspec.json.Decoder(LeaderChange).decode_lines(new)
+        changes = list(LEADERS.parse(new.splitlines(keepends=True)))
         self._read += len(new)
         for change in changes:
             if change.what != "pd" and change.node is not None:

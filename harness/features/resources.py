@@ -29,6 +29,7 @@ from quorumquake.harness.check.memory_estimate import (
 from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ENDED_EARLY, UsageError
+from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.core.generators import unless
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INVOKE, NEMESIS, READBACK, Op
@@ -232,8 +233,8 @@ class DiskWatch:
         if operations > self._plain_ops:
             packed = written * len(zlib.compress(tail, LEVEL)) / max(len(tail), 1) / self._operations
             need = max(need + self._plain_ops * packed, operations * packed)
-        if self._folder.feed.exists():  # it is never compressed
-            need += self._folder.feed.stat().st_size * self._limit_ns / self._time_ns
+        if (feed := FEED.path(self._folder)).exists():  # it is never compressed
+            need += feed.stat().st_size * self._limit_ns / self._time_ns
         free = shutil.disk_usage(self._folder.path).free
         if need >= min(NOTABLE, free - RESERVE):
             fits = "" if need < free - RESERVE else ", so it will end early"

@@ -21,9 +21,9 @@ import msgspec
 import numpy as np
 
 from quorumquake.harness.core.arrays import Integers
+from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
-from quorumquake.harness.history.run_folder import open_regular
 
 CHUNK_OPS: Final = 8192
 CHUNK_BYTES: Final = 4 << 20  # of history in one chunk; limits the memory for long operations

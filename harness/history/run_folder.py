@@ -12,15 +12,14 @@ import errno
 import os
 import secrets
 import shutil
-import stat
 import time
 from pathlib import Path
-from typing import Any, BinaryIO, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.input_limits import RECORD_NESTING, RECORD_SIZE, read_limited
+from quorumquake.harness.core.input_limits import RECORD_NESTING, RECORD_SIZE, open_regular, read_limited
 from quorumquake.harness.core.replaced import Replaced
 from quorumquake.harness.history.nesting import is_too_deep
 
@@ -30,12 +29,6 @@ HISTORY = "history.jsonl"
 JEPSENS = "history.edn"
 COLUMNS = "columns.bin"
 JOURNAL = "journal.jsonl"
-LEADERS = "leaders.jsonl"
-FEED = "feed.jsonl"
-BACKUPS = "backups.jsonl"
-PROBES = "probes.jsonl"
-STORM_RECORD = "storm.jsonl"
-USAGE = "usage.jsonl"
 REQUESTS = "requests.bin"
 MESSAGES = "messages.bin"
 EXITS = "exits.json"
@@ -58,10 +51,20 @@ _DAMAGED = (OSError, msgspec.MsgspecError, UnicodeDecodeError)
 _DEPTH = 3  # folders below a run folder in which ``RunFolder.open`` finds it
 
 
+def _released(file_name: str) -> Replaced:
+    return Replaced(f'path / "{file_name}"', lambda folder: folder.path / file_name)
+
+
 class RunFolder:
-    """The folder of one run. The attributes are the paths of its files, which need not exist."""
+    """The folder of one run. The attributes are the paths of its files, which need not exist.
+
+    A ``Record`` knows its own path, and needs no attribute.
+    """
 
     write_bytes = Replaced("Path.write_bytes", lambda _: write_whole)
+    leaders, feed, backups, probes, storm, usage = (
+        _released(f"{name}.jsonl") for name in ("leaders", "feed", "backups", "probes", "storm", "usage")
+    )
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -70,12 +73,6 @@ class RunFolder:
         self.history = path / HISTORY
         self.columns = path / COLUMNS
         self.journal = path / JOURNAL
-        self.leaders = path / LEADERS
-        self.feed = path / FEED
-        self.backups = path / BACKUPS
-        self.probes = path / PROBES
-        self.storm = path / STORM_RECORD
-        self.usage = path / USAGE
         self.requests = path / REQUESTS
         self.messages = path / MESSAGES
         self.exits = path / EXITS
@@ -191,19 +188,6 @@ def write_whole(path: Path, content: bytes) -> None:
 
 def _draft(path: Path) -> Path:
     return path.with_name(f".{path.name}.{secrets.token_hex(4)}")
-
-
-def open_regular(path: Path) -> BinaryIO:
-    """Open a file of a run folder to read it.
-
-    Raises:
-        OSError: it cannot be read, or is not a regular file: reading a pipe might never end.
-    """
-    fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
-    if not stat.S_ISREG(os.fstat(fd).st_mode):
-        os.close(fd)
-        raise OSError(errno.EINVAL, "not a regular file", str(path))
-    return os.fdopen(fd, "rb")
 
 
 def read_regular(path: Path) -> bytes:

@@ -21,10 +21,10 @@ from weakref import WeakSet
 import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.recorder import LINE_LIMIT
-from quorumquake.harness.history.run_folder import open_regular
 
 NEW_PROCESS: Final = -1  # the process of the first operation of a process, whose index becomes the number
 

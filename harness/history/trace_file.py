@@ -16,7 +16,8 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.harness.history.run_folder import REQUESTS, RunFolder, open_regular
+from quorumquake.harness.core.input_limits import open_regular
+from quorumquake.harness.history.run_folder import REQUESTS, RunFolder
 from quorumquake.harness.history.traced_request import Route, TracedRequest
 
 MARKER: Final = b"\xc1qqtrace1"  # precedes each block, so that a torn block costs only itself

@@ -57,7 +57,7 @@ class LiveRun:
         failure: the error that stopped it.
         features: those that take part in it.
         warnings: sentences for the results.
-        attachments: see ``Run.attach``.
+        attachments: see ``Run.writer``.
     """
 
     def __init__(self, plan: Plan, folder: RunFolder | None, watcher: Watcher) -> None:

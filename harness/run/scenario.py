@@ -21,12 +21,13 @@ from quorumquake.harness.config.option_types import DURATION, MOMENT, choice, wh
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.config.toml_file import read_toml, toml_value
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
+from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
-from quorumquake.harness.history.run_folder import open_regular, write_whole
+from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.fault import LastingFault

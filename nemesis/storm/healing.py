@@ -12,8 +12,8 @@ from typing import Final
 from quorumquake.cluster.api.probes import Answer, Route
 from quorumquake.cluster.api.replica_probes import catch_up, scan_replicas
 from quorumquake.harness.core.probes import ReplicaState
+from quorumquake.harness.core.storm_record import RangeProgram, RemovedReplica
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.storm_record import RangeProgram, RemovedReplica
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.regions import RangeRegions

@@ -14,14 +14,22 @@ from typing import Any, BinaryIO, Final
 import msgspec
 
 from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, RUN, RUNNING_CODE, TRACES, RunSpec
+from quorumquake.harness.core.backups import BACKUPS
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.feed import FEED
+from quorumquake.harness.core.input_limits import open_regular
+from quorumquake.harness.core.leaders import LEADERS
+from quorumquake.harness.core.leaks import USAGE
 from quorumquake.harness.core.op import NEMESIS
+from quorumquake.harness.core.probes import PROBES
+from quorumquake.harness.core.storm_record import STORM_RECORD
 from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
-from quorumquake.harness.history.run_folder import MESSAGES, REQUESTS, SCENARIO, RunFolder, open_regular, read_regular
+from quorumquake.harness.history.run_folder import MESSAGES, REQUESTS, SCENARIO, RunFolder, read_regular
 from quorumquake.harness.outcomes.real_shrink import SHRUNK
 from quorumquake.reports.bug_report.redaction import lines_without_secrets, without_cluster_details, without_secrets
 
 SHRUNK_SCENARIO: Final = "shrunk.toml"
+_RECORDS: Final = (FEED, BACKUPS, PROBES, STORM_RECORD, USAGE)
 
 # These options say how to get into the user's systems, so placeholders replace their values.
 _OF_ACCESS: Final = {name: RUN[name].type.metavar for name in (*CERTIFICATES, *HOSTS, *KUBERNETES, *RUNNING_CODE)}
@@ -63,7 +71,7 @@ class CleanCopy:
         self._copy(self._clean_json, source.results, source.records, source.exits, source.origin)
         self._copy(_clean_scenario, source.scenario)
         self._copy(_clean_shrunk, source.path / SHRUNK)
-        self._copy(self._clean_json_lines, source.history, source.epochs / COMMON, source.leaders)
+        self._copy(self._clean_json_lines, source.history, source.epochs / COMMON, LEADERS.path(source))
         for epoch in (EpochFolder(source, number) for number in epochs):
             self._copy(self._clean_json_lines, epoch.history, epoch.compressed)
             self._copy(self._clean_json, epoch.results)
@@ -74,7 +82,7 @@ class CleanCopy:
             self._copy(_copy_unchanged, *messages)
         if not self.hides_cluster:
             self._copy(self._clean_json, source.reach)
-            self._copy(self._clean_json_lines, source.feed, source.backups, source.probes, source.storm, source.usage)
+            self._copy(self._clean_json_lines, *(record.path(source) for record in _RECORDS))
             self._copy(_clean_log, *sorted(source.logs.glob("*.log")), source.clients)
         self._copy(_copy_unchanged, *messages)
         if source.is_long:

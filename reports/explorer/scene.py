@@ -12,6 +12,7 @@ from quorumquake.checkers.arrays import f_code
 from quorumquake.checkers.incidents.raft_scope import raft_scope
 from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.op import READBACK
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import SECOND, merge_spans
@@ -19,7 +20,6 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, read_faults
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.reports import wording
 from quorumquake.reports.explorer.lives import describe, identity
 from quorumquake.reports.fault_wording import plan_words

@@ -10,6 +10,7 @@ from quorumquake.checkers.incidents.diagnosis import node_names
 from quorumquake.checkers.run.outline import LongHistory
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
@@ -19,7 +20,6 @@ from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, read_c
 from quorumquake.harness.history.request_notes import REQUEST_ROUND
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
-from quorumquake.harness.history.storm_record import read_storm
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.node_logs import NodeLogs
@@ -65,8 +65,8 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
         named = Place(named_region(story.crash.panic if story.crash else anomaly.explanation))
         story.regions = sorted((place or named).regions)
         add_cause(story, anomaly, place or named, results.broken_rules())
-        if folder and folder.storm.exists():
-            add_programs(story, read_storm(folder.storm), anomaly.end_ns or 0)
+        if folder and STORM_RECORD.path(folder).exists():
+            add_programs(story, read_storm(folder), anomaly.end_ns or 0)
     except Exception as error:  # noqa: BLE001 (the verdict and its proof stand without the story)
         story.missing.append(f"The story is incomplete: {type(error).__name__}: {printable(str(error))}.")
     return story
@@ -202,7 +202,7 @@ class _Evidence:
             groups = {f"region {region}" for region in regions}
             return [
                 Step(each.time, each.node, "is leader, says PD (up to a second late)", each.what)
-                for each in read_leaders(self._folder.leaders)
+                for each in read_leaders(self._folder)
                 if each.node and each.what in groups and self._begin <= each.time <= self._end + SECOND
             ][-_ELECTIONS:]
         during = [each for each in record.events if each.region in regions and self._begin <= each.time <= self._end]

@@ -22,6 +22,7 @@ from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
@@ -330,7 +331,7 @@ def test_every_file_and_field_of_a_run_is_explained():
         run_folder.COLUMNS,
         run_folder.CLIENTS,
         run_folder.JOURNAL,
-        run_folder.LEADERS,
+        LEADERS.name,
         f"{run_folder.LOGS}/{run_folder.ORIGIN}",
         run_folder.RESULTS,
         run_folder.REPORT,

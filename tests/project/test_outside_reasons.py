@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Edge, Results, Verdict
 from quorumquake.harness.history.run_folder import RunFolder
@@ -46,7 +47,9 @@ def unknown_run(tmp_path):
                 for index, (second, process, kind, f, value) in enumerate(ops)
             )
         )
-        folder.leaders.write_text(lines({"time": at * SECOND, "what": "pd", "node": node} for at, node in leaders))
+        LEADERS.path(folder).write_text(
+            lines({"time": at * SECOND, "what": "pd", "node": node} for at, node in leaders)
+        )
         folder.write_json(folder.results, Results(verdicts=[Verdict("bank", valid=True), *verdicts]))
         folder.write_origin(ORIGIN_S * SECOND)
         (folder.logs / "pd1.log").write_text("".join(f"{stamp(second)} {text}\n" for second, text in log))

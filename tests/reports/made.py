@@ -12,6 +12,7 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
+from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
@@ -236,7 +237,7 @@ def write_beside(folder: RunFolder) -> None:
         (22, "region 14", "kv1"), (29, "region 12", "kv1"),
     ]  # fmt: skip
     changes = [{"time": at * SECOND + 3 * MS, "what": what, "node": node} for at, what, node in led]
-    folder.leaders.write_bytes(b"".join(msgspec.json.encode(change) + b"\n" for change in changes))
+    LEADERS.path(folder).write_bytes(b"".join(msgspec.json.encode(change) + b"\n" for change in changes))
     folder.write_origin(EPOCH_NS)
     for number, node in enumerate(REAL_NODES):
         chance = random.Random(number)

@@ -7,9 +7,10 @@ import hypothesis.strategies as st
 import msgspec
 from hypothesis import given, settings
 
+from quorumquake.harness.core.leaders import LeaderChange, changes
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault, in_force
-from quorumquake.harness.history.leaders import LeaderChange, changes
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.leaders import Term, leader_moves, leader_terms, leaders_words, read_leaders
 from quorumquake.reports.plots import leader_figure
 from tests.support.properties import examples
@@ -65,14 +66,14 @@ def test_a_leader_change_names_its_fault() -> None:
 
 def test_malformed_lines_are_skipped(tmp_path: Path) -> None:
     path = tmp_path / "leaders.jsonl"
-    assert read_leaders(path) == []
+    assert read_leaders(RunFolder(tmp_path)) == []
     good = LeaderChange(5, "pd", "pd1")
     junk = [b"\xff\xfe", b"[]", b'{"time":"x","what":1}', b'{"time":1}', b"{" * 50_000, b'{"time":7,"what":"pd","node"']
     path.write_bytes(b"\n".join([junk[0], msgspec.json.encode(good), *junk[1:]]))
-    assert read_leaders(path) == [good]
+    assert read_leaders(RunFolder(tmp_path)) == [good]
     path.unlink()
     os.mkfifo(path)
-    assert read_leaders(path) == [], "a named pipe must not block"
+    assert read_leaders(RunFolder(tmp_path)) == [], "a named pipe must not block"
 
 
 def test_leaders_beyond_the_figure_are_counted() -> None:
@@ -108,7 +109,7 @@ def test_the_moves_of_a_day_are_read_and_do_not_each_look_at_all_faults(tmp_path
     path = tmp_path / "leaders.jsonl"
     line = '{"time":%d,"what":"region 1000","node":"kv%d"}\n'
     path.write_text("".join(line % (second * SECOND, second % 2) for second in range(86_400)))
-    found = read_leaders(path)
+    found = read_leaders(RunFolder(tmp_path))
     assert len(found) == 86_400
     faults = [Counted(second) for second in range(300)]
     assert len(leader_moves(leader_terms(found[:301]), faults)) == 300

@@ -18,11 +18,11 @@ import pytest
 
 from quorumquake.checkers.client_library import CLIENT_CHECKERS, CLIENT_ERRORS, FALSE_FAILURE
 from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.core.leaders import LEADERS, LeaderChange
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.faults import faults_of, in_force
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.run_folder import RunFolder
 
 RETRIES = 2
@@ -84,7 +84,7 @@ class PdRecords:
 
     def without_leader(self) -> str:
         """Return the reason if no member campaigned for a long time; docs/findings.md describes this defect of PD."""
-        lines = self._folder.leaders.read_bytes().splitlines() if self._folder.leaders.exists() else []
+        lines = LEADERS.path(self._folder).read_bytes().splitlines() if LEADERS.path(self._folder).exists() else []
         changes = [each for line in lines if (each := msgspec.json.decode(line, type=LeaderChange)).what == "pd"]
 
         def leader_at(time: int) -> str | None:

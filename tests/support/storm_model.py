@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from quorumquake.cluster.api.probes import Answer, Route
 from quorumquake.harness.core.probes import End, ReplicaRecords, ReplicaState
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.history.raft_tally import RaftTally
-from quorumquake.harness.history.storm_record import read_storm
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.lane import run_range
 from quorumquake.workloads.storm import Storm
@@ -23,7 +23,7 @@ STORES = ("kv1", "kv2", "kv3", "kv4")
 class Regions:
     """The probes, PD and the relay in one. A replica lags while a rule covers it."""
 
-    def blow(self, path, program="drawn", seconds=30, ranges=2):
+    def blow(self, folder, program="drawn", seconds=30, ranges=2):
         """Run a storm, and return its programs as the checker reads them."""
         loop = VirtualLoop()
         workload = Storm({"ranges": ranges, "program": program}, "test")
@@ -54,8 +54,8 @@ class Regions:
 
         with contextlib.closing(loop):
             loop.run_until_complete(main())
-        path.write_bytes(b"\n".join([*lines, msgspec.json.encode(End())]))
-        return read_storm(path).programs
+        STORM_RECORD.path(folder).write_bytes(b"\n".join([*lines, msgspec.json.encode(End())]))
+        return read_storm(folder).programs
 
     def put(self, route, **changes):
         self.regions[route.id] = replace(route, **changes)

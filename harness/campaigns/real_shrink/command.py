@@ -26,6 +26,7 @@ from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.leaks import LEAKED
+from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
@@ -33,7 +34,6 @@ from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.storm_record import read_storm
 from quorumquake.harness.outcomes.real_shrink import SHRUNK, ShrinkResult, TriedVariant
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import Finished, run
@@ -94,7 +94,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         repeats.run_variant,
         lambda: deadline - time.monotonic(),
         length_s,
-        programs=_programs_before(source, results, history, anomaly) if source.storm.exists() else (),
+        programs=_programs_before(source, results, history, anomaly) if STORM_RECORD.path(source).exists() else (),
     )
     try:
         ended = _search_to_end(search)
@@ -149,7 +149,7 @@ def _programs_before(folder: RunFolder, results: Results, history: History, anom
     """Return the last programs that a storm ran on the region of an anomaly."""
     story = build_story(folder, results, history)  # a run that has only broken a rule has none
     regions = named_region(anomaly.explanation) or (story.regions if story else [])
-    found = read_storm(folder.storm).leading_to(regions, anomaly.end_ns or 0)
+    found = read_storm(folder).leading_to(regions, anomaly.end_ns or 0)
     return list(dict.fromkeys(each.program for each in found))
 
 

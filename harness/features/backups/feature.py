@@ -14,6 +14,7 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.config.options import RunOptions, RunSpec
+from quorumquake.harness.core.backups import BACKUPS
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Section, Workload
 from quorumquake.harness.core.rng import Streams
@@ -75,9 +76,9 @@ class Backups(RecordsCommits):
         assert run.folder is not None
         assert facilities.backup_folder is not None
         here, in_stores = facilities.backup_folder
-        record = BackupRecord(prefix_of(run.workload), self.open_file(run.folder.backups))
-        run.folder.backups.touch()
-        with run.folder.backups.open("rb", buffering=0) as written:
+        record = BackupRecord(prefix_of(run.workload), self.open_record(BACKUPS))
+        BACKUPS.path(run.folder).touch()
+        with BACKUPS.path(run.folder).open("rb", buffering=0) as written:
             async with own_backups(run) as process:
                 process.send(task=_TASK, start=record.prefix, end=record.end, storage=in_stores, folder=str(here))
                 self._connection = Connection(process.ask, record, facilities.name_at)
@@ -114,7 +115,7 @@ class Backups(RecordsCommits):
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         if not case.is_whole or case.in_progress:  # the backups must not decide how the run goes on
             return checkers
-        return [*checkers, BackupChecker(case.folder, is_bank=traits_of(case.workload).kind is BANK)]
+        return [*checkers, BackupChecker(BACKUPS.read(case.folder), is_bank=traits_of(case.workload).kind is BANK)]
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:

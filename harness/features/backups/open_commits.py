@@ -6,9 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import Final
 
-import msgspec
-
-from quorumquake.harness.core.backups import Settled
+from quorumquake.harness.core.backups import BACKUPS, Settled
 from quorumquake.harness.core.feed import Attempt, Outcome
 from quorumquake.harness.features.backups.connection import Connection, succeeded
 
@@ -50,21 +48,14 @@ class OpenCommits:
 
     def _follow(self) -> None:
         *lines, self._unfinished_line = (self._unfinished_line + self._read_more()).split(b"\n")
-        for line in lines:
-            entry = _entry_of(line)
+        # A full disk may have cut a line short. The checker will then refuse the record.
+        for entry in BACKUPS.parse(line for line in lines if line.startswith(_OF_COMMITS)).sound():
             if isinstance(entry, Outcome):
                 self._forget(entry.start_ts)
-            elif entry and (keys := [key for key in entry.writes if key not in entry.optional]):
+            elif isinstance(entry, Attempt) and (keys := [key for key in entry.writes if key not in entry.optional]):
                 self._keys[entry.start_ts] = self._connection.record.prefix + keys[0].encode("latin-1")
                 self._above[entry.start_ts] = entry.start_ts
 
     def _forget(self, start_ts: int) -> None:
         self._keys.pop(start_ts, None)
         self._above.pop(start_ts, None)
-
-
-def _entry_of(line: bytes) -> Attempt | Outcome | None:
-    try:
-        return msgspec.json.decode(line, type=Attempt | Outcome) if line.startswith(_OF_COMMITS) else None
-    except msgspec.DecodeError:  # a full disk has cut it short; the checker will refuse the record
-        return None

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-import errno
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from functools import partial
+from collections.abc import AsyncIterator, Mapping
 from typing import Any, cast
 
 from quorumquake.checkers.feed.checker import FeedChecker
@@ -14,9 +12,10 @@ from quorumquake.checkers.shipped.feed_panics import feed_panic_notes
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.commit_record.feature import RecordsCommits
-from quorumquake.harness.commit_record.record import FeedRecord, read_lines
+from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.core.interfaces import Checker, Section
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import Clock
@@ -25,7 +24,7 @@ from quorumquake.harness.feature import BackgroundTask, CheckCase
 from quorumquake.harness.features.change_feed.connection import FeedConnection, FeedStore
 from quorumquake.harness.features.change_feed.service_safe_point import NOTE, ServiceSafePoint
 from quorumquake.harness.features.change_feed.subscriber import Subscriber
-from quorumquake.harness.history.run_folder import FEED, RunFolder
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
 
@@ -53,7 +52,7 @@ class FeedWatch(RecordsCommits):
         for warning in feed_panic_notes(_store_versions(run.cluster.describe())):
             run.warn(warning)
         async with contextlib.AsyncExitStack() as stack:
-            record = FeedRecord(prefix_of(run.workload), self._open_record())
+            record = FeedRecord(prefix_of(run.workload), self.open_record(FEED))
             store = cast("FeedStore", await self._connect(stack))
             service = f"quorumquake-{record.prefix.split(b'/')[2].decode()}"
             hold = None if choice.owned else ServiceSafePoint(store, service, run.warn)
@@ -67,11 +66,6 @@ class FeedWatch(RecordsCommits):
             stack.push_async_callback(self._subscriber.close)
             await self._subscriber.begin()
             yield
-
-    def _open_record(self) -> Callable[[bytes], None]:
-        if self.run.folder is None:
-            return self.run.attach(FEED).append
-        return self.open_file(self.run.folder.feed)
 
     async def _connect(self, stack: contextlib.AsyncExitStack) -> Store:
         """Return a client that uses neither the processes nor the proxy of the workload's clients."""
@@ -106,7 +100,7 @@ class FeedWatch(RecordsCommits):
         if not case.is_whole or case.in_progress:  # the feed must not decide how the run goes on
             return checkers
         total = self.spec.workload_options.get("total") if traits_of(case.workload).kind is BANK else None
-        return [*checkers, FeedChecker(partial(_lines_of, case), total)]
+        return [*checkers, FeedChecker(FEED.read(case.folder, case.history.attachments), total)]
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
@@ -119,11 +113,3 @@ def _store_versions(described: Mapping[str, Any]) -> list[str]:
     from quorumquake.reports.run_facts import store_versions  # noqa: PLC0415 (a client process needs no report)
 
     return store_versions(described.get("stores"))
-
-
-def _lines_of(case: CheckCase) -> Iterable[bytes]:
-    if case.folder is not None:
-        return read_lines(case.folder.feed)
-    if FEED not in case.history.attachments:
-        raise FileNotFoundError(errno.ENOENT, "the history was given without its run folder", FEED)
-    return case.history.attachments[FEED]

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 from collections.abc import AsyncIterator, Callable, Iterator
-from functools import partial
 
 import msgspec
 
@@ -20,7 +18,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, desc
 from quorumquake.harness.core.generators import at_times, observed, on_nemesis, phases
 from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
-from quorumquake.harness.core.probes import Begin, Conditions, End
+from quorumquake.harness.core.probes import PROBES, Begin, Conditions, End
 from quorumquake.harness.core.settling import SweptLock
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Results
@@ -33,7 +31,7 @@ from quorumquake.harness.features.settling.surroundings import FaultWatch, KeyWa
 from quorumquake.harness.features.settling.watch import Watch
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
-from quorumquake.harness.history.run_folder import PROBES, RunFolder, open_regular
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.workloads.parts.registry import prefix_of
 
 
@@ -116,10 +114,8 @@ class Settling(Feature):
     def _open_record(self, stack: contextlib.AsyncExitStack) -> ProbeRecord:
         timers = facilities_of(self.run.cluster).timers()
         begin = Begin(timers, timers.bound_ms, knows_faults=self._creates_cluster)
-        if self.run.folder is None:
-            return ProbeRecord(begin, self.run.attach(PROBES).append)
-        file = stack.enter_context(self.run.folder.probes.open("ab", buffering=0))
-        return ProbeRecord(begin, file.write, None if self.spec.simulated else file.fileno())
+        syncs = self.run.folder is not None and not self.spec.simulated
+        return ProbeRecord(begin, stack.enter_context(self.run.writer(PROBES)), syncs=syncs)
 
     async def _open_probes(self, stack: contextlib.AsyncExitStack) -> Probes:
         if simulated := facilities_of(self.run.cluster).probes:
@@ -197,8 +193,9 @@ class Settling(Feature):
             return checkers
         own: list[Checker] = []
         # The runs of earlier versions have no probes.
-        if _watches(self.spec) or (case.folder and (case.folder.probes.exists() or settling.had_probes(case.history))):
-            own.append(ProgressChecker(partial(_lines_of, case)))
+        folder = case.folder
+        if _watches(self.spec) or (folder and (PROBES.path(folder).exists() or settling.had_probes(case.history))):
+            own.append(ProgressChecker(PROBES.read(folder, case.history.attachments)))
         if SETTLE in case.history.f_names:
             own.append(Invariant(settling.NAME, settling.find_stuck_locks, settling.describe_settling))
         return [*checkers, *own]
@@ -212,13 +209,3 @@ class Settling(Feature):
 
 async def _no_locks() -> list[SweptLock]:
     return []
-
-
-def _lines_of(case: CheckCase) -> Iterator[bytes]:
-    if case.folder is not None:
-        with open_regular(case.folder.probes) as file:
-            yield from file
-    elif PROBES in case.history.attachments:
-        yield from case.history.attachments[PROBES]
-    else:
-        raise FileNotFoundError(errno.ENOENT, "the history was given without its run folder", PROBES)

@@ -7,8 +7,6 @@ import contextlib
 from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any, Final, cast
 
-import msgspec
-
 from quorumquake.checkers.progress.storm import StormChecker
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS, RaftMessages
@@ -22,13 +20,13 @@ from quorumquake.harness.core.interfaces import Checker, Generator, Section, Wor
 from quorumquake.harness.core.op import INFO, NEMESIS, STORM, Op
 from quorumquake.harness.core.probes import End
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.storm_record import STORM_RECORD
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
 from quorumquake.harness.history.fault_table import nemeses_where
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.storm_record import RangeProgram
 from quorumquake.harness.system.tuning import usable_cores
 from quorumquake.nemesis.client import Performed, carry_out
 from quorumquake.nemesis.schedule import Schedule
@@ -116,9 +114,9 @@ class StormRanges(Feature):
     async def during_run(self) -> AsyncIterator[None]:
         from quorumquake.harness.workers.own_client import own_probes  # noqa: PLC0415 (a check loads no client)
 
-        assert self.run.folder is not None
         await cast("RegionOrders", self.run.cluster.faults).take_over_regions()
-        with self.run.folder.storm.open("ab", buffering=0) as self._file:
+        with self.run.writer(STORM_RECORD) as writer:
+            self._record = writer.add
             async with own_probes(self.run) as self._probes:
                 yield
 
@@ -194,9 +192,6 @@ class StormRanges(Feature):
                     self.run.warn(f"the storm ended early, at {instant(now)}, because range {number} had not healed")
                     return
             await asyncio.sleep(_LOOK_S)
-
-    def _record(self, entry: RangeProgram | End) -> None:
-        self._file.write(msgspec.json.encode(entry) + b"\n")
 
     # The check and the report.
 

@@ -15,7 +15,17 @@ from quorumquake.checkers.backups.checker import BackupChecker, judge
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import recognise_anomaly
 from quorumquake.harness.core import backups
-from quorumquake.harness.core.backups import Announced, Flushed, Found, Ingested, Restored, Settled, Summed, crc64
+from quorumquake.harness.core.backups import (
+    BACKUPS,
+    Announced,
+    Flushed,
+    Found,
+    Ingested,
+    Restored,
+    Settled,
+    Summed,
+    crc64,
+)
 from quorumquake.harness.core.feed import ABSENT, Attempt, Complete, Outcome
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.verdict import Anomaly, Results
@@ -208,8 +218,8 @@ def test_a_record_that_shows_too_little_is_unknown(record, lost):
 )
 def test_a_changed_file_raises_no_false_alarm(tmp_path, save, valid):
     folder = RunFolder(tmp_path)
-    folder.backups.write_bytes(save(lines_of("sound")))
-    assert BackupChecker(folder).check(None, None).valid == valid
+    BACKUPS.path(folder).write_bytes(save(lines_of("sound")))
+    assert BackupChecker(BACKUPS.read(folder)).check(None, None).valid == valid
 
 
 def relations(folder):

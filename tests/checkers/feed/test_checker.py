@@ -9,6 +9,7 @@ import pytest
 from quorumquake.checkers.feed.checker import FeedChecker
 from quorumquake.harness.core.feed import (
     END,
+    FEED,
     Attempt,
     Began,
     Closed,
@@ -60,7 +61,7 @@ def record(*steps, values=None, is_main_phase=True):
 
 
 def judge(lines, total=None):
-    return FeedChecker(lambda: lines, total).check(HISTORY, CheckContext())
+    return FeedChecker(FEED.parse(lines), total).check(HISTORY, CheckContext())
 
 
 ALLOWED = {
@@ -148,7 +149,7 @@ def test_a_cut_or_damaged_record_is_unknown():
     lines = record(TRIED, ACKED, READY, PREWRITE, COMMIT, Read(35, {"a": "new"}), 40)
     for at, line in enumerate(lines):
         assert judge(lines[:at]).valid == "unknown"
-        assert f"line {at + 1} on" in judge([*lines[:at], line[:9] + b"\xff", *lines[at + 1 :]]).note
+        assert f"line {at + 1}:" in judge([*lines[:at], line[:9] + b"\xff\n", *lines[at + 1 :]]).note
         if b"received" in line:
             assert judge(lines[:at] + lines[at + 1 :]).valid == "unknown"
 

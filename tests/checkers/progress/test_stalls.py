@@ -11,6 +11,7 @@ from quorumquake.cluster.tikv.timers import timers_of
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.probes import (
+    PROBES,
     Attempt,
     Begin,
     Comparison,
@@ -49,7 +50,7 @@ def lines_of(sweeps, *others, is_ours=True):
 
 
 def judge(lines, **context):
-    return ProgressChecker(lambda: lines).check(HISTORY, CheckContext({}, "", **context))
+    return ProgressChecker(PROBES.parse(lines)).check(HISTORY, CheckContext({}, "", **context))
 
 
 def saying(**changes):

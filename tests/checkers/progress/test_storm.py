@@ -7,6 +7,7 @@ from quorumquake.cluster.api.probes import Answer
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.probes import ReplicaRecords
+from quorumquake.harness.core.storm_record import STORM_RECORD
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -27,7 +28,7 @@ def verdict(folder, settle=SETTLED):
 
 @pytest.mark.parametrize(("settle", "valid"), [(SETTLED, True), ({}, "unknown"), ({"unsettled": ["kv2"]}, "unknown")])
 def test_a_parked_range_passes_only_if_the_final_probes_saw_it_heal(folder, settle, valid):
-    MissedMergeSticks().blow(folder.storm, "split b; lose a to 2; merge a b", seconds=20)
+    MissedMergeSticks().blow(folder, "split b; lose a to 2; merge a b", seconds=20)
     found = verdict(folder, settle)
     assert (found.valid, found.details["outcomes"]["parked"]) == (valid, 1)
 
@@ -39,14 +40,15 @@ def test_replicas_must_agree_at_the_same_index_and_safe_point(folder, applied, c
             self.ground.safe_point += collects
             return ReplicaRecords((applied, 9), {}) if store == "kv2" else await super().records()
 
-    Forgets().blow(folder.storm, "write a", seconds=1)
+    Forgets().blow(folder, "write a", seconds=1)
     assert verdict(folder).valid is valid
 
 
-@pytest.mark.parametrize(("cut", "words"), [(b"\n", "ends before"), (b'"outcome"', "is damaged")])
-def test_a_record_that_is_cut_short_is_unknown(folder, cut, words):
-    Regions().blow(folder.storm, seconds=5)
-    folder.storm.write_bytes(folder.storm.read_bytes().rpartition(cut)[0])
+@pytest.mark.parametrize(("end", "words"), [(b"", "ends before"), (b"\n", "is damaged")])
+def test_a_record_that_is_cut_short_is_unknown(folder, end, words):
+    Regions().blow(folder, seconds=5)
+    path = STORM_RECORD.path(folder)
+    path.write_bytes(path.read_bytes().rpartition(b'"outcome"')[0] + end)
     found = verdict(folder)
     assert found.valid == "unknown"
     assert words in found.note
@@ -54,12 +56,12 @@ def test_a_record_that_is_cut_short_is_unknown(folder, cut, words):
 
 @pytest.mark.parametrize(("program", "words"), [("idle", "no range healed"), ("lead a 4", "no step")])
 def test_a_storm_that_did_nothing_is_unknown(folder, program, words):
-    Regions().blow(folder.storm, program, seconds=2)
+    Regions().blow(folder, program, seconds=2)
     assert words in verdict(folder).note
 
 
 def test_a_merge_counts_once_however_many_stores_log_it(folder):
-    Regions().blow(folder.storm, seconds=5)
+    Regions().blow(folder, seconds=5)
     folder.logs.mkdir()
     for peer in (1, 2):
         (folder.logs / f"kv{peer}.log").write_text(
@@ -83,14 +85,14 @@ def test_a_removed_replica_is_an_anomaly_only_if_it_serves(folder, program, answ
         async def read(self, *_):
             return Answer(answer)
 
-    Undead().blow(folder.storm, program, seconds=2)
+    Undead().blow(folder, program, seconds=2)
     found = verdict(folder)
     assert found.valid is valid
     assert {each.name for each in found.anomalies} == (set() if valid else {"serving-removed-replica"})
 
 
 def test_drawn_programs_on_sound_regions_are_valid(folder):
-    Regions().blow(folder.storm)
+    Regions().blow(folder)
     found = verdict(folder)
     assert found.valid is True
     assert found.details["removed"] > 10

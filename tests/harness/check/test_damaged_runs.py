@@ -11,6 +11,7 @@ import pytest
 
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
+from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.stored import judge_run
 from tests.support.forked import quorumquake
@@ -44,7 +45,7 @@ def test_no_file_is_written_through_a_link(folder, tmp_path, monkeypatch):
 def test_pipes_instead_of_files_do_not_block_a_report(folder):
     folder.logs.mkdir()
     (folder.logs / "kv1.log").touch()
-    for file in (folder.leaders, folder.columns, folder.results, folder.origin):
+    for file in (LEADERS.path(folder), folder.columns, folder.results, folder.origin):
         file.unlink(missing_ok=True)
         os.mkfifo(file)
     done = quorumquake("report", folder.path)

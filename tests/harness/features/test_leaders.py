@@ -13,12 +13,12 @@ import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.leaders import LEADERS, LeaderChange, changes
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.leaders import LeaderChange, changes
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan, make_spec, plan_run
@@ -38,17 +38,17 @@ def planned(seed: int, **options) -> Plan:
 
 
 def lines(folder: RunFolder) -> list[LeaderChange]:
-    return [msgspec.json.decode(line, type=LeaderChange) for line in folder.leaders.read_bytes().splitlines()]
+    return [msgspec.json.decode(line, type=LeaderChange) for line in LEADERS.path(folder).read_bytes().splitlines()]
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS[:1])
 def test_watching_does_not_change_the_history(tmp_path, monkeypatch, seed):
     first, second = (carried_out(tmp_path, planned(seed, nemesis="all")) for _ in range(2))
-    assert first.leaders.read_bytes() == second.leaders.read_bytes() != b""
+    assert LEADERS.path(first).read_bytes() == LEADERS.path(second).read_bytes() != b""
     monkeypatch.setattr(LeaderWatch, "join", lambda _: False)
     unwatched = carried_out(tmp_path, planned(seed, nemesis="all"))
-    assert not unwatched.leaders.exists()
+    assert not LEADERS.path(unwatched).exists()
     assert unwatched.history.read_bytes() == first.history.read_bytes()
     assert not first.logs.exists()  # nor is any wall clock inside
 

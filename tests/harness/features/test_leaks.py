@@ -19,14 +19,13 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.leaks import NO_GAUGE, Reading
+from quorumquake.harness.core.leaks import NO_GAUGE, USAGE, Reading, read_usage
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.leaks import LeakWatch
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.usage import read_usage
 from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, write_report
@@ -109,7 +108,9 @@ def original(tmp_path_factory):
 def copy_with(original, path, entries, **options):
     """Return a checked copy of a simulated run that claims to be from Docker, and has these entries."""
     folder = RunFolder(shutil.copytree(original.path, path))
-    folder.usage.write_bytes(entries if isinstance(entries, bytes) else msgspec.json.Encoder().encode_lines(entries))
+    USAGE.path(folder).write_bytes(
+        entries if isinstance(entries, bytes) else msgspec.json.Encoder().encode_lines(entries)
+    )
     results, history = check_run(check_of(read_spec(folder), **options), folder)
     folder.write_json(folder.results, results)
     return running.Finished(folder, read_results(folder), history, ExitCode(results.exit_code), "", False)

@@ -13,11 +13,10 @@ from quorumquake.cluster.sim.probes import SimProbes
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import SETTLE
-from quorumquake.harness.core.probes import Entry, ReplicaState, Sweep
+from quorumquake.harness.core.probes import PROBES, ReplicaState, Sweep
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.features.settling.feature import Settling
 from quorumquake.harness.features.settling.routing import Router
-from quorumquake.harness.history.run_folder import PROBES
 from quorumquake.harness.run.plan import make_spec
 
 ROUTE = Route(1, b"", b"", (1, 1), "kv2", {"kv1": 1, "kv2": 2, "kv3": 3}, (("kv1", "kv2", "kv3"),))
@@ -60,7 +59,7 @@ def probed(**options):
     """Return the verdicts, the result of ``settle`` and the sweeps of a bank."""
     usual = {"probes": True, "deep": True, "nemesis": "none", "rate": 3, "time_limit": "3s", "seed": 1}
     results, history = simulate_and_judge(make_spec("bank", **usual | options))
-    entries = [msgspec.json.decode(line, type=Entry) for line in history.attachments[PROBES]]
+    entries = list(PROBES.read(None, history.attachments))
     settles = [op for op in history.nemesis_ops() if op.f == SETTLE]
     verdicts = {each.checker: each for each in results.verdicts}
     return verdicts, settles, [each for each in entries if isinstance(each, Sweep)]

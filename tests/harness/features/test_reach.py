@@ -13,6 +13,7 @@ import pytest
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.harness.campaigns.gate import Requirement, unmet
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.reach import ROWS, Reach
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.features.reach import ReachWatch, _Elections, read_reach
@@ -63,7 +64,7 @@ def watch(folder: RunFolder, read, verified=None) -> list[str]:
 def test_without_metrics_the_elections_are_the_changes_of_leaders_of_regions(tmp_path):
     folder = RunFolder(tmp_path)
     terms = [("pd", "pd1"), ("pd", "pd2"), *(("region 2", node) for node in ("kv1", None, "kv1", "kv2", "kv1"))]
-    folder.leaders.write_text("".join(json.dumps({"time": 0, "what": a, "node": b}) + "\n" for a, b in terms))
+    LEADERS.path(folder).write_text("".join(json.dumps({"time": 0, "what": a, "node": b}) + "\n" for a, b in terms))
     assert watch(folder, lambda: asyncio.sleep(0, NOTHING)) == []
     assert read_reach(folder.reach).counts == {**NOTHING.counts, "elections": 2}
 
@@ -78,10 +79,10 @@ def test_a_verified_split_counts_although_its_store_was_killed_before_it_was_rea
 def test_each_change_of_leaders_is_read_once(tmp_path):
     folder = RunFolder(tmp_path)
     lines = [json.dumps({"time": 0, "what": "region 2", "node": f"kv{number}"}) + "\n" for number in range(3)]
-    elections = _Elections(folder.leaders)
-    folder.leaders.write_text(lines[0] + lines[1])
+    elections = _Elections(LEADERS.path(folder))
+    LEADERS.path(folder).write_text(lines[0] + lines[1])
     assert elections.complete(NOTHING).counts["elections"] == 1
-    folder.leaders.write_text("?" * len(lines[0] + lines[1]) + lines[2])
+    LEADERS.path(folder).write_text("?" * len(lines[0] + lines[1]) + lines[2])
     assert elections.complete(NOTHING).counts["elections"] == 2
 
 

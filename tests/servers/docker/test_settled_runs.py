@@ -7,6 +7,7 @@ import pytest
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, RegionsNotReady
+from quorumquake.harness.core.probes import PROBES
 from tests.support.docker.shell import SMALL, SMALLEST
 
 pytestmark = pytest.mark.long
@@ -38,7 +39,8 @@ def test_a_replaced_member_of_pd_joins_again_while_the_probes_go_on(shell):
     assert False not in verdicts.values(), output
     assert verdicts["progress"] is True, output
     assert '"member":"new"' in folder.history.read_text(), output
-    last = [each for each in map(json.loads, folder.probes.read_text().splitlines()) if each["type"] == "sweep"][-1]
+    lines = PROBES.path(folder).read_text().splitlines()
+    last = [each for each in map(json.loads, lines) if each["type"] == "sweep"][-1]
     assert last["conditions"] == {}, output
 
 

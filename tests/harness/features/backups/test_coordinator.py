@@ -1,7 +1,6 @@
 """The coordinator in virtual time, on a model of the Go program whose stores have no keys."""
 
 import asyncio
-import io
 
 import msgspec
 import pytest
@@ -11,6 +10,7 @@ from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, OfRange
 from quorumquake.harness.core import backups
 from quorumquake.harness.core.feed import Attempt, Complete, Outcome
+from quorumquake.harness.core.record import Writer
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.features.backups.connection import BackupRecord, Connection
@@ -25,8 +25,8 @@ class Model:
     """A timestamp is the time in ms. The checkpoint follows it, unless the task is paused or stuck."""
 
     def __init__(self, **options):
-        self.file = io.BytesIO()
-        self.record = BackupRecord(PREFIX, self.file.write)
+        self.lines = []
+        self.record = BackupRecord(PREFIX, Writer(self.lines).add)
         self.read = 0
         self.checkpoint = 0
         self.is_stuck = False
@@ -43,7 +43,7 @@ class Model:
         return 1000 + round(asyncio.get_running_loop().time() * 1000)
 
     def read_more(self):
-        more = self.file.getvalue()[self.read :]
+        more = b"".join(self.lines)[self.read :]
         self.read += len(more)
         return more
 
@@ -69,7 +69,7 @@ class Model:
         return BackupReply(0, pause=self.pause, **{"count": self.locks if op == "resolve" else 0, **reply})
 
     def entries(self):
-        return msgspec.json.Decoder(backups.Entry).decode_lines(self.file.getvalue())
+        return msgspec.json.Decoder(backups.Entry).decode_lines(b"".join(self.lines))
 
     def limit(self):
         return self.coordinator.recording().garbage_limit

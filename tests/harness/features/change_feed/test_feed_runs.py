@@ -6,9 +6,10 @@ from quorumquake.cluster.sim.client_feed import SimChangeFeed
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.features.change_feed import follower
 from quorumquake.harness.features.change_feed.connection import now_s
-from quorumquake.harness.history.run_folder import FEED, RunFolder
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
@@ -33,11 +34,11 @@ def test_a_seed_gives_the_same_record_in_a_folder_and_in_memory(tmp_path):
     record_run(plan_run(asked), folder)
     results, history = simulate_and_judge(asked)
     assert not_valid(check_run(check_of(asked), folder)[0]) == not_valid(results) == {}
-    assert folder.feed.read_bytes() == b"".join(history.attachments[FEED])
+    assert FEED.path(folder).read_bytes() == b"".join(history.attachments[FEED.name])
     assert {"dropped", "joined"} <= results.details_of(NAME)["endings"].keys()
     assert results.details_of(NAME)["late_subscriptions"]
 
-    folder.feed.unlink()
+    FEED.path(folder).unlink()
     assert not_valid(check_run(check_of(asked), folder)[0]) == {NAME: "unknown"}
     assert not_valid(check_run(check_of(asked), folder, in_progress=True)[0]) == {}
 
@@ -48,7 +49,7 @@ def test_the_feed_covers_all_epochs(tmp_path):
     finished = run(plan_run(spec(epoch_size=100, nemesis="none", time_limit=20, out=str(tmp_path))))
     assert not_valid(finished.results) == {}
     assert finished.results.details_of(NAME)["judged"]
-    assert b'"00000000/1/"' in finished.folder.feed.read_bytes()
+    assert b'"00000000/1/"' in FEED.path(finished.folder).read_bytes()
     report = finished.folder.report.read_text()
     assert all(words in report for words in ("commits judged (100 %)", "lag of the feed", "total in the copy"))
 

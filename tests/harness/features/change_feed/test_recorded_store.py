@@ -1,16 +1,17 @@
 """What the clients record for the change feed, on a simulated cluster."""
 
 import asyncio
+from pathlib import Path
 
-import msgspec
 import pytest
 
 from quorumquake.cluster.api.errors import Aborted, Undetermined, WriteConflict
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.sim.client import SimTxn
-from quorumquake.harness.commit_record.record import FeedRecord, SharedFile
+from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.commit_record.store import MOST_KEYS, RecordedStore, Recording
-from quorumquake.harness.core.feed import ABSENT, END, Attempt, Entry, Outcome, Read, SafePoint, brief
+from quorumquake.harness.core.feed import ABSENT, END, Attempt, Outcome, Read, SafePoint, brief
+from quorumquake.harness.core.record import Writer
 from tests.harness.features.change_feed.bed import PREFIX, on_cluster, write
 
 VALUE = brief(b"1")
@@ -18,7 +19,7 @@ VALUE = brief(b"1")
 
 def recorded(store, garbage_limit=0):
     entries = []
-    record = FeedRecord(PREFIX, lambda line: entries.append(msgspec.json.decode(line, type=Entry)))
+    record = FeedRecord(PREFIX, entries.append)
     return RecordedStore(store, lambda: Recording(record, 1, garbage_limit)), entries
 
 
@@ -56,7 +57,7 @@ async def test_only_a_definite_error_is_an_outcome(cluster):
 
 @on_cluster
 async def test_no_commit_is_sent_without_its_attempt(cluster):
-    record = FeedRecord(PREFIX, SharedFile(f"{__file__}/impossible").append)
+    record = FeedRecord(PREFIX, Writer(Path(__file__, "impossible")).add)
     store = RecordedStore(cluster.store("client"), lambda: Recording(record, 1, 0))
     with pytest.raises(Aborted, match="cannot record the commit"):
         await write(store, b"p/a")

@@ -3,12 +3,10 @@
 import asyncio
 import contextlib
 
-import msgspec
-
 from quorumquake.cluster.api.feed import FeedLock, FeedMessage, FeedRow
 from quorumquake.cluster.api.layer import Layer
 from quorumquake.harness.commit_record.record import FeedRecord
-from quorumquake.harness.core.feed import END, Entry, Opened, Read, Received, SafePoint, Stuck, Tick
+from quorumquake.harness.core.feed import END, Opened, Read, Received, SafePoint, Stuck, Tick
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.features.change_feed.connection import PAGE, FeedConnection
 from quorumquake.harness.features.change_feed.service_safe_point import ServiceSafePoint
@@ -25,7 +23,7 @@ class Guest(Layer):
         self.holds = []
         self.warnings = []
         self.entries = []
-        record = FeedRecord(PREFIX, lambda line: self.entries.append(msgspec.json.decode(line, type=Entry)))
+        record = FeedRecord(PREFIX, self.entries.append)
         connection = FeedConnection(self, record, others_may_collect=True)
         self.subscriber = Subscriber(
             connection, Streams(1)("feed"), ServiceSafePoint(self, "ours", self.warnings.append)

@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.harness.core.record import Record
 from quorumquake.harness.core.time import SECOND
 
 EVERY_NS: Final = SECOND
@@ -24,6 +25,9 @@ class LeaderChange(msgspec.Struct, frozen=True):
     time: int
     what: str
     node: str | None
+
+
+LEADERS: Final = Record[LeaderChange]("leaders.jsonl", LeaderChange)
 
 
 def changes(before: Mapping[str, str], now: Mapping[str, str], time: int) -> list[LeaderChange]:

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 import msgspec
 
 from quorumquake.harness.core.probes import Comparison, End, ReplicaState
-from quorumquake.harness.core.text import printable
-from quorumquake.harness.history.run_folder import STORM_RECORD, open_regular
+from quorumquake.harness.core.record import Folder, Record, UnusableRecord
 
 _LAST: Final = 2  # an earlier program can leave the state that a later one meets
 
@@ -68,6 +66,10 @@ class RangeProgram(msgspec.Struct, tag="program"):
     serving: list[RemovedReplica] = []
 
 
+Entry = RangeProgram | End
+STORM_RECORD: Final = Record[Entry]("storm.jsonl", Entry)
+
+
 class StormRecord(NamedTuple):
     """The programs in the order of their starts. ``failure`` says why some may be missing."""
 
@@ -80,21 +82,16 @@ class StormRecord(NamedTuple):
         return [each for each in reversed(self.programs) if each.range in ranges and each.start <= time][:_LAST]
 
 
-def read_storm(path: Path) -> StormRecord:
+def read_storm(folder: Folder | None) -> StormRecord:
     """Read the record up to its end, or up to a damaged line."""
-    decoder = msgspec.json.Decoder(RangeProgram | End)
     programs: dict[tuple[int, int], RangeProgram] = {}
-    failure = f"{STORM_RECORD} ends before the storm did"
+    failure = f"{STORM_RECORD.name} ends before the storm did"
     try:
-        with open_regular(path) as file:
-            lines = (line.removeprefix(b"\xef\xbb\xbf").strip() for line in file)
-            for entry in map(decoder.decode, filter(None, lines)):
-                if isinstance(entry, End):
-                    failure = entry.failure
-                    break
-                programs[entry.start, entry.range] = entry
-    except OSError as error:
-        failure = f"{STORM_RECORD} cannot be read: {error.strerror}"
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        failure = f"{STORM_RECORD} is damaged: {printable(str(error))}"
+        for entry in STORM_RECORD.read(folder):
+            if isinstance(entry, End):
+                failure = entry.failure
+                break
+            programs[entry.start, entry.range] = entry
+    except UnusableRecord as error:
+        failure = str(error)
     return StormRecord([programs[key] for key in sorted(programs)], failure)
