@@ -8,13 +8,14 @@ from typing import Any, Final
 import click
 
 from quorumquake.harness.cli.click_options import CONFIG, load, takes
+from quorumquake.harness.cli.help_layout import CommandGroup
 from quorumquake.harness.config.options import HOSTS, OUTPUT, SERVERS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
 DEFAULT_NAME: Final = "default"  # the name of a kept cluster, unless the user gives one
 
 
-@click.group()
+@click.group(cls=CommandGroup)
 def cluster() -> None:
     """Manage clusters in Docker that outlive a run."""
 
@@ -68,14 +69,20 @@ def heal(target: str, typed: dict[str, Any]) -> ExitCode:
 @click.argument("name", default=DEFAULT_NAME)
 @click.option("--out", metavar="DIR", default="logs", show_default=True, help="Folder for the files.")
 def logs(**options: Any) -> ExitCode:
-    """Write the log of each node to a folder."""
+    """Write the log of each node to a folder.
+
+    NAME is the --name with which the cluster was started. Without it, the command takes the cluster "default".
+    """
     return load("cli.cluster_commands").logs(**options)
 
 
 @cluster.command()
 @click.argument("name", default=DEFAULT_NAME)
 def down(**options: Any) -> ExitCode:
-    """Remove a cluster."""
+    """Remove a cluster.
+
+    NAME is the --name with which the cluster was started. Without it, the command removes the cluster "default".
+    """
     return load("cli.cluster_commands").down(**options)
 
 

@@ -1,14 +1,16 @@
-"""The layout of the help: commands by task, options by topic and by kind of cluster, and the short help of ``run``."""
+"""The layout of the help: commands by task, options by topic and by kind of cluster, and the screen of ``-h``."""
 
 from __future__ import annotations
 
 import inspect
+import re
 import textwrap
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 import click
 
+from quorumquake.harness.cli.short_help import BRIEFLY, FIRST_COMMANDS, SHORT_HELP, ShortHelp
 from quorumquake.harness.config.option_table import DOCKER, K8S, PD, REAL, RUNNING, SIM, SQL, TIKV, Group, Option
 
 COMMANDS_BY_TASK: Final = {
@@ -19,22 +21,6 @@ COMMANDS_BY_TASK: Final = {
     "Search the simulation": ("selftest", "soak"),
     "Other systems": ("isolation", "convert"),
 }
-
-# `run -h` shows only these options, and must fit on two screens of 80 columns and 24 lines.
-_FIRST_OPTIONS: Final = (
-    "--cluster",
-    "--version",
-    "--topology",
-    "--nemesis",
-    "--time-limit",
-    "--deep",
-    "--concurrency",
-    "--seed",
-    "--bug",
-    "--fail-fast",
-    "--dry-run",
-    "--out",
-)
 
 _OTHER_SYSTEMS: Final = "Other systems (SQL databases and HTTP services)"
 _ZONES: Final = "Zones (simulated or in Docker)"
@@ -64,8 +50,11 @@ _HEADING_BY_NAME: Final = {
 _HEADINGS: Final = (*Group, _ZONES, *_HEADING_BY_NEED.values())
 
 _OPTION_WIDTH: Final = 23  # columns for the name of an option; a longer one has its text on the next line
+_SHORT_OPTION_WIDTH: Final = 24  # the same for `-h`, which uses fewer columns if its names are shorter
 _GAPS: Final = 4  # columns that click puts before and after the name
 _DO_NOT_WRAP: Final = "\b\n"  # click keeps the line breaks of a paragraph that begins with this
+_DEFAULT: Final = re.compile(r" \[default: .*")
+_FIRST_PARAGRAPHS: Final = 2  # of a command's docstring, which `-h` shows: the summary and one more
 
 
 class GroupedOption(click.Option):
@@ -96,48 +85,55 @@ def summary_of(command: click.Command) -> str:
     return inspect.cleandoc(command.help or "").partition("\n")[0]
 
 
-def _write_options(
-    context: click.Context, formatter: click.HelpFormatter, heading: str, options: Iterable[click.Parameter]
-) -> None:
-    """Write a heading and its options to the help. Unlike click, never break a name such as --kv-config at a dash."""
-    width = formatter.width - _OPTION_WIDTH - _GAPS
-    rows = []
-    for option in options:
-        if record := option.get_help_record(context):
-            name, text = record
-            rows.append((name.ljust(_OPTION_WIDTH), _DO_NOT_WRAP + textwrap.fill(text, width, break_on_hyphens=False)))
+def _words_of(context: click.Context) -> list[str]:
+    """Return the words that call a command after ``quorumquake``, such as ``cluster`` and ``up``."""
+    return [*_words_of(context.parent), context.command.name or ""] if context.parent else []
+
+
+def _short_help_of(context: click.Context) -> ShortHelp:
+    return SHORT_HELP[" ".join(_words_of(context))]
+
+
+def _write_paragraph(formatter: click.HelpFormatter, text: str, indent: str = "", later_indent: str = "") -> None:
+    """Write a paragraph. Unlike click, never break a name such as --kv-config at a dash, nor a long word."""
+    lines = textwrap.wrap(
+        text,
+        formatter.width,
+        initial_indent=indent,
+        subsequent_indent=indent + later_indent,
+        break_on_hyphens=False,
+        break_long_words=False,
+    )
+    formatter.write("\n".join(lines) + "\n")
+
+
+def _write_rows(formatter: click.HelpFormatter, heading: str, rows: Sequence[tuple[str, str]], names: int) -> None:
+    """Write a heading, and names with their texts. The names get ``names`` columns; no text breaks at a dash."""
+    width = formatter.width - names - _GAPS
+    wrapped = [
+        (name.ljust(names), _DO_NOT_WRAP + textwrap.fill(text, width, break_on_hyphens=False)) for name, text in rows
+    ]
     with formatter.section(heading):
-        formatter.write_dl(rows, col_max=_OPTION_WIDTH)
+        formatter.write_dl(wrapped, col_max=names)
 
 
-class GroupedCommand(click.Command):
-    """A command with so many options that its help has a heading for each group."""
-
-    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the options of each group to the help, with all texts in the same column."""
-        for heading, options in options_by_heading(self.get_params(ctx)).items():
-            _write_options(ctx, formatter, heading, options)
+def _rows_of(context: click.Context, options: Iterable[click.Parameter]) -> list[tuple[str, str]]:
+    """Return the name and the text of each option, as ``--help`` shows them."""
+    return [row for option in options if (row := option.get_help_record(context))]
 
 
 def _show_short_help(context: click.Context, parameter: click.Parameter, is_given: bool) -> None:
-    """If ``-h`` is given, print the help of ``run`` with only the options for a first run, and exit."""
+    """If ``-h`` is given, print the short help of the command, and exit."""
     del parameter
-    if not is_given or context.resilient_parsing:
-        return
-    command = context.command
-    by_name = {each.opts[0]: each for each in command.params}
-    formatter = context.make_formatter()
-    command.format_usage(context, formatter)
-    command.format_help_text(context, formatter)
-    _write_options(context, formatter, "Common options", [by_name[name] for name in _FIRST_OPTIONS])
-    formatter.write_paragraph()
-    formatter.write_text("`quorumquake run --help` lists all options, by kind of cluster.")
-    click.echo(formatter.getvalue(), nl=False)
-    context.exit()
+    if is_given and not context.resilient_parsing and isinstance(context.command, Command):
+        formatter = context.make_formatter()
+        context.command.format_short_help(context, formatter)
+        click.echo(formatter.getvalue(), nl=False)
+        context.exit()
 
 
-class RunCommand(GroupedCommand):
-    """The command ``run``, whose ``-h`` shows only the common options, and whose ``--help`` shows all."""
+class Command(click.Command):
+    """A command whose ``--help`` shows everything, and whose ``-h`` shows one screen: its row of ``SHORT_HELP``."""
 
     _short_help_option = click.Option(
         ["-h"],
@@ -145,26 +141,96 @@ class RunCommand(GroupedCommand):
         is_eager=True,
         expose_value=False,
         callback=_show_short_help,
-        help="Show only the common options and exit.",
+        help="Show a help of one screen and exit.",
     )
-
-    def get_help_option_names(self, ctx: click.Context) -> list[str]:
-        """Return the option that shows the whole help."""
-        del ctx
-        return ["--help"]
 
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         """Return the parameters of the command, with ``--help`` and ``-h``."""
         return [*super().get_params(ctx), self._short_help_option]
 
+    def format_usage(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the line that begins with ``Usage``."""
+        usage = " ".join(["Usage:", ctx.command_path, *self.collect_usage_pieces(ctx)])
+        _write_paragraph(formatter, usage, later_indent=" " * len("Usage: "))
 
-class MainCommand(click.Group):
-    """The command ``quorumquake``, whose help lists the subcommands by task."""
+    def format_help_text(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the whole docstring of the command, and its examples."""
+        self._write_description(ctx, formatter, None)
+
+    def format_short_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write what ``-h`` shows: the usage, the beginning of the docstring, the examples and the common options."""
+        self.format_usage(ctx, formatter)
+        self._write_description(ctx, formatter, _FIRST_PARAGRAPHS)
+        self._write_choices(ctx, formatter)
+
+    def _write_description(self, context: click.Context, formatter: click.HelpFormatter, most: int | None) -> None:
+        """Write at most ``most`` paragraphs of the docstring, and then the examples."""
+        for paragraph in inspect.cleandoc(self.help or "").split("\n\n")[:most]:
+            formatter.write_paragraph()
+            _write_paragraph(formatter, paragraph, "  ")
+        short = _short_help_of(context)
+        formatter.write(f"\n  {short.caption}:\n" + "".join(f"    quorumquake {each}\n" for each in short.examples))
+
+    def _write_choices(self, context: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the common options, and point to ``--help`` if the command has others."""
+        short = _short_help_of(context)
+        options = {each.opts[0]: each for each in self.params if isinstance(each, click.Option)}
+        brief = {**BRIEFLY, **short.briefly}
+        rows: list[tuple[str, str]] = []
+        for name, text in _rows_of(context, [options[name] for name in short.options]):
+            shorter = brief.get(name.partition(" ")[0])
+            rows.append((name, shorter + "".join(_DEFAULT.findall(text)) if shorter else text))
+        is_whole = len(rows) == len(options)
+        if rows:
+            names = max((len(name) for name, _ in rows if len(name) <= _SHORT_OPTION_WIDTH), default=0)
+            _write_rows(formatter, "Options" if is_whole else "Common options", rows, names)
+        if not is_whole:
+            formatter.write_paragraph()
+            _write_paragraph(formatter, f"`{context.command_path} --help` lists all {len(options)} options.")
+
+
+class GroupedCommand(Command):
+    """A command with so many options that its ``--help`` has a heading for each group."""
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the options of each group to the help, with all texts in the same column."""
+        for heading, options in options_by_heading(self.get_params(ctx)).items():
+            _write_rows(formatter, heading, _rows_of(ctx, options), _OPTION_WIDTH)
+
+
+class CommandGroup(Command, click.Group):
+    """A command with subcommands, each of which gets a ``-h``."""
+
+    command_class = Command
+
+    def _write_choices(self, context: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the subcommands."""
+        self._write_commands(formatter, "Commands", list(self.commands))
+        formatter.write_paragraph()
+        _write_paragraph(formatter, f"`{context.command_path} COMMAND -h` explains a command.")
+
+    def _write_commands(self, formatter: click.HelpFormatter, heading: str, names: Sequence[str]) -> None:
+        rows = [(name, summary_of(self.commands[name])) for name in names]
+        _write_rows(formatter, heading, rows, max(map(len, self.commands)))
+
+
+class MainCommand(CommandGroup):
+    """The command ``quorumquake``, whose ``--help`` lists the subcommands by task."""
+
+    group_class = CommandGroup
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the subcommands of each task to the help, and then the options."""
-        width = max(len(name) for name in self.commands)
         for task, names in COMMANDS_BY_TASK.items():
-            with formatter.section(task):
-                formatter.write_dl([(name.ljust(width), summary_of(self.commands[name])) for name in names])
+            self._write_commands(formatter, task, names)
         click.Command.format_options(self, ctx, formatter)
+
+    def _write_choices(self, context: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the subcommands that most users need, and the names of the others."""
+        self._write_commands(formatter, "Common commands", FIRST_COMMANDS)
+        others = sorted(self.commands.keys() - set(FIRST_COMMANDS))
+        formatter.write_paragraph()
+        _write_paragraph(formatter, f"Other commands: {', '.join(others)}.", later_indent="  ")
+        formatter.write_paragraph()
+        _write_paragraph(formatter, f"`{context.command_path} COMMAND -h` explains a command.")
+        _write_paragraph(formatter, f"`{context.command_path} --help` lists all commands by task, and the exit codes.")

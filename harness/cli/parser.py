@@ -12,7 +12,7 @@ import click
 from quorumquake.harness.cli import show_version
 from quorumquake.harness.cli.click_options import CONFIG, load, output_file_option, path_option, takes, with_images
 from quorumquake.harness.cli.cluster_parser import cluster
-from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand, RunCommand
+from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.command_options import (
     BINARIES,
@@ -79,7 +79,7 @@ def _show_version(context: click.Context, parameter: click.Parameter, value: boo
 
 @click.group(
     cls=MainCommand,
-    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
+    context_settings={"max_content_width": 110},
     epilog="`quorumquake COMMAND -h` explains a command.\n\n"
     "Exit codes: 0 valid, 1 anomaly, 2 usage, 3 unknown, 4 environment, 5 internal error, 130 interrupted.",
 )
@@ -92,17 +92,10 @@ def _show_version(context: click.Context, parameter: click.Parameter, value: boo
     help="Show the version and exit.",
 )
 def cli() -> None:
-    """Test whether TiKV keeps its consistency promises while nodes crash, networks fail and clocks jump.
-
-    \b
-    Try the simulated cluster, catch a planted bug, then test a real TiKV:
-      quorumquake run bank --seed 7
-      quorumquake run bank --bug minority-leader --seed 1
-      quorumquake run bank --cluster docker --deep --time-limit 3m
-    """  # noqa: D301 (click does not wrap the lines after the backspace)
+    """Test whether TiKV keeps its consistency promises while nodes crash, networks fail and clocks jump."""
 
 
-@cli.command(cls=RunCommand)
+@cli.command(cls=GroupedCommand)
 @click.argument("workload", required=False)
 @takes(RUN, SERVERS, BINARIES, DETAILED_OUTPUT)
 @CONFIG
@@ -129,13 +122,7 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
 
     Runs WORKLOAD, injects faults, checks the history and writes a report. Begin with bank;
     `quorumquake list workloads` names the others.
-
-    \b
-    Examples:
-      quorumquake run bank --nemesis partition,kill --seed 7
-      quorumquake run append --cluster docker --time-limit 5m
-      quorumquake run register --cluster pd://HOST:2379 --concurrency 20
-    """  # noqa: D301 (click does not wrap the lines after the backspace)
+    """
     return load("cli.commands").run(typed=with_images(typed), **given)
 
 
@@ -157,11 +144,11 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
 def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Search for faults and timings that break a promise.
 
-    Runs WORKLOAD many times on the simulated cluster, each time with other faults, options and timing. Options that you
-    give stay as they are.
+    By default it searches the simulated cluster, and needs a WORKLOAD. With --cluster docker or --kv-binary it searches
+    a real TiKV.
 
-    With --cluster docker it searches a release of TiKV in rounds. Each round is a deep run on a new cluster, and also
-    draws the settings of the stores, and a workload unless you name one.
+    Each run has other faults, options and timing. Options that you give stay as they are. On TiKV, each run is a round:
+    a deep run on a new cluster, which also draws the settings of the stores, and a workload unless you name one.
     """
     typed = with_images(typed)
     cluster = typed.pop("cluster", None)
@@ -172,7 +159,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus") if name in typed]:
         raise UsageError(f"--{idle[0]} needs {DOCKER}")
     if workload is None and not folder:
-        raise UsageError(f"name a WORKLOAD, or search a real TiKV with {DOCKER}")
+        raise UsageError(f"name a WORKLOAD to search the simulated cluster, or search a real TiKV with {DOCKER}")
     return load("campaigns.simulated.command").explore(workload, typed, junit)
 
 
@@ -205,8 +192,9 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
 def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Search for short programs that break a real TiKV.
 
-    Draws transactions over the calls of client-go, holds or loses single requests, and shrinks each program that breaks
-    a promise. With FILE, the program.json of a finding, it repeats that program ten times.
+    Draws transactions over the calls of client-go, by default for a new cluster in Docker. It holds or loses single
+    requests, and shrinks each program that breaks a promise. With FILE, the program.json of a finding, it repeats that
+    program ten times.
 
     With --requests, it plays the clients itself, and chooses their timestamps. With --against, it also sends the same
     requests to a second build, and lists what has changed.
@@ -304,7 +292,8 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
 def guarantees(typed: dict[str, Any]) -> ExitCode:
     """Test the promises of a payment system.
 
-    Each promise is a workload that runs under faults. The result is a table that says which promises hold.
+    Each promise is a workload that runs under faults, by default on the simulated cluster. The result is a table that
+    says which promises hold.
 
     A cluster at a URL has no faults by default. A promise that speaks of a fault is then not tested.
     """

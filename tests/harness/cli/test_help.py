@@ -1,14 +1,21 @@
 """The help on a terminal of 80 columns."""
 
 import re
+import shlex
 
 import click
 import pytest
 
+from quorumquake import BUGS, WORKLOADS
+from quorumquake.harness.campaigns.past_bugs import SCENARIOS
+from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.cli.parser import cli, invoke
+from quorumquake.harness.config.option_types import ISOLATION_LEVELS
 from quorumquake.harness.core.errors import ExitCode
 
-TWO_SCREENS = 48
+LINES = 24
+LINES_OF_RUN = 42
+FILES = ("known.toml", "hosts.toml", "target/debug/tikv-server")  # which the examples expect to exist
 
 
 def command_paths(command=cli, words=()):
@@ -16,6 +23,9 @@ def command_paths(command=cli, words=()):
     if isinstance(command, click.Group):
         for name, each in command.commands.items():
             yield from command_paths(each, (*words, name))
+
+
+every_command = pytest.mark.parametrize("words", list(command_paths()), ids=" ".join)
 
 
 @pytest.fixture
@@ -48,21 +58,71 @@ def test_each_command_is_listed_under_one_task_and_run_comes_first(printed):
     assert "isolation" in tasks["Other systems"]
 
 
-@pytest.mark.parametrize("words", [["--help"], ["run", "-h"], ["run", "--help"]])
-def test_the_help_has_three_examples_that_parse(printed, words):
-    examples = re.findall(r"^    quorumquake (.*)", printed(*words), re.MULTILINE)
-    assert len(examples) == 3
-    for name, *arguments in map(str.split, examples):
-        cli.commands[name].make_context(name, arguments)
+def examples(text):
+    """Return the words of each example, without the program's name and without a redirection."""
+    return [shlex.split(line.partition(" >")[0]) for line in re.findall(r"^    quorumquake (.*)", text, re.MULTILINE)]
 
 
-def test_the_short_help_of_run_fits_two_screens_and_leads_to_the_long_one(printed):
-    text = printed("run", "-h")
-    assert len(text.splitlines()) <= TWO_SCREENS
-    assert max(map(len, text.splitlines())) <= 80
-    assert {"--cluster", "--nemesis", "--deep"} <= set(sections(text)["Common options"])
-    assert "quorumquake run --help" in text
-    assert printed("run", "bank", "--seed", "wrong", "-h") == text
+def option_names(text):
+    return set(re.findall(r"^  (--[a-z-]+)", text.partition("    quorumquake ")[2], re.MULTILINE)) - {"--help"}
+
+
+def parsed(words):
+    """Parse a command line without running it, and return its values by name."""
+    command, rest = cli, list(words)
+    while isinstance(command, click.Group):
+        command = command.commands[rest.pop(0)]
+    return command.make_context(command.name, rest).params
+
+
+@every_command
+def test_every_short_help_fits_one_screen_and_leads_to_what_it_omits(printed, words):
+    short, whole = printed(*words, "-h"), printed(*words, "--help")
+    assert len(short.splitlines()) <= (LINES_OF_RUN if words == ("run",) else LINES)
+    assert max(map(len, short.splitlines())) <= 80
+    assert option_names(short) <= option_names(whole)
+    omits = option_names(short) != option_names(whole)
+    assert (f"`{' '.join(['quorumquake', *words])} --help`" in short) == omits
+
+
+@every_command
+def test_every_help_has_examples_that_parse_and_name_what_exists(printed, words, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for file in map(tmp_path.joinpath, FILES):
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.touch()
+    found = examples(printed(*words, "-h"))
+    assert found == examples(printed(*words, "--help"))
+    assert any(tuple(each[: len(words)]) == words for each in found)
+    for given in map(parsed, found):
+        assert given.get("workload") in (None, *WORKLOADS)
+        assert {given.get("bug"), *given.get("bugs", ())} <= {None, *BUGS}
+        assert set(given.get("only") or ()) <= {*(each.name for each in GUARANTEES), *ISOLATION_LEVELS}
+        assert set(given.get("names", ())) <= {file.stem for file in SCENARIOS.iterdir()}
+
+
+@pytest.mark.parametrize("words", [(), ("run",)], ids=" ".join)
+def test_the_examples_of_run_that_need_no_running_cluster_can_be_planned(printed, words, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/no-engine")
+    planned = [each for each in examples(printed(*words, "-h")) if "://" not in " ".join(each)]
+    assert planned
+    for each in planned:
+        assert printed(*each, "--dry-run").startswith("# quorumquake run ")
+
+
+def test_the_short_help_of_explore_shows_how_to_search_tikv(printed):
+    text = printed("explore", "-h")
+    assert "--cluster docker --version v8.5.8" in text
+    assert {"--only-new", "--kv-binary"} <= option_names(text)
+
+
+def test_a_shortened_text_keeps_the_default_of_its_command(printed):
+    assert re.search(r"--time-limit TIME .*\[default: 10m\]", printed("fuzz", "-h"))
+
+
+def test_the_short_help_ignores_the_rest_of_the_command_line(printed):
+    assert printed("run", "bank", "--seed", "wrong", "-h") == printed("run", "-h")
 
 
 def test_the_long_help_of_run_has_each_option_once_by_kind_of_cluster(printed):
@@ -76,7 +136,7 @@ def test_the_long_help_of_run_has_each_option_once_by_kind_of_cluster(printed):
     assert {"--isolation", "--target"} <= set(groups["Other systems"])
 
 
-@pytest.mark.parametrize("words", list(command_paths()), ids=" ".join)
+@every_command
 def test_every_help_fits_the_terminal_cuts_no_summary_and_names_no_file_of_the_repository(printed, words):
     text = printed(*words, "--help")
     assert max(map(len, text.splitlines())) <= 80

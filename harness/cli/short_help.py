@@ -1,0 +1,177 @@
+"""What ``-h`` shows of each command: its examples, and the options that most users need.
+
+Each screen must fit into 80 columns and 42 lines; aim for 24 lines.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+
+@dataclass(frozen=True)
+class ShortHelp:
+    """The choice for one command.
+
+    Attributes:
+        examples: command lines without the word ``quorumquake``. ``--help`` shows them too.
+        options: the names of the options to show, in this order.
+        briefly: a shorter text for some of these options. Their defaults are added as in ``--help``.
+        caption: the line above the examples.
+    """
+
+    examples: tuple[str, ...]
+    options: tuple[str, ...] = ()
+    briefly: Mapping[str, str] = field(default_factory=dict[str, str])
+    caption: str = "Examples"
+
+
+FIRST_COMMANDS: Final = ("doctor", "run", "explore", "bug-report", "gate")  # `quorumquake -h` only names the others
+
+# Shorter texts for options that mean the same in every command.
+BRIEFLY: Final = {
+    "--version": "Release of TiKV and PD in Docker.",
+    "--kv-binary": "Your tikv-server; --version then chooses only PD.",
+    "--topology": "Make the cluster like this TiUP or TidbCluster file.",
+    "--only-new": "Accept the bugs that quorumquake has found before.",
+    "--known": "TOML file with accepted anomalies.",
+    "--hosts": "TOML file with the nodes that faults may touch.",
+    "--driver": "Test the client library behind this program.",
+}
+
+# The keys are the words that follow `quorumquake`.
+SHORT_HELP: Final = {
+    "": ShortHelp(
+        (
+            "run bank --seed 7",
+            "run bank --bug minority-leader --seed 1",
+            "run bank --cluster docker --deep --time-limit 3m",
+        ),
+        caption="Try the simulated cluster, catch a planted bug, then test a real TiKV",
+    ),
+    "run": ShortHelp(
+        (
+            "run bank --nemesis partition,kill --seed 7",
+            "run append --cluster docker --time-limit 5m",
+            "run register --cluster pd://HOST:2379 --concurrency 20",
+        ),
+        (
+            *("--cluster", "--version", "--topology", "--nemesis", "--time-limit", "--deep"),
+            *("--concurrency", "--seed", "--bug", "--fail-fast", "--dry-run", "--out"),
+        ),
+    ),
+    "explore": ShortHelp(
+        (
+            "explore --cluster docker --version v8.5.8 --only-new",
+            "explore --kv-binary target/debug/tikv-server --time-limit 10m",
+            "explore bank --bug rollback-ignored --until-found",
+        ),
+        ("--cluster", "--version", "--kv-binary", "--only-new", "--time-limit", "--until-found", "--resume"),
+        {"--time-limit": "Length of the search."},
+    ),
+    "past-bugs": ShortHelp(
+        ("past-bugs --version v8.5.8", "past-bugs tikv-13353 --version v8.5.8"),
+        ("--version", "--kv-image", "--junit"),
+    ),
+    "fuzz": ShortHelp(
+        (
+            "fuzz --version v8.5.8 --only-new",
+            "fuzz --kv-binary target/debug/tikv-server --requests",
+            "fuzz --version v8.5.8 --against v8.5.4",
+        ),
+        ("--version", "--kv-binary", "--only-new", "--time-limit", "--requests", "--against"),
+        {
+            "--time-limit": "Length of the search.",
+            "--requests": "Send single requests, without client-go.",
+            "--against": "List what has changed since this build.",
+        },
+    ),
+    "guarantees": ShortHelp(
+        ("guarantees", "guarantees --cluster docker --version v8.5.8 --only transfers"),
+        ("--cluster", "--version", "--only", "--time-limit", "--only-new"),
+        {
+            "--cluster": "Simulated, in Docker, or running at a URL.",
+            "--only": "Promises to test, such as transfers.",
+            "--time-limit": "How long each run has load and faults.",
+        },
+    ),
+    "gate": ShortHelp(
+        ("gate gate.toml", "gate gate.toml --deep --only-new --junit junit.xml"),
+        ("--deep", "--only-new", "--known", "--topology", "--junit", "--out"),
+        {"--deep": "Also reach compactions, snapshots and garbage collection."},
+    ),
+    "compare": ShortHelp(
+        ("compare runs/v8.5.4 runs/v8.5.8", "compare runs/v8.5.4 runs/v8.5.8 --out comparison.html"),
+        ("--out", "--known", "--upgrade", "--format"),
+    ),
+    "known": ShortHelp(("known runs/latest >> known.toml", "known runs/explore/latest >> known.toml")),
+    "report": ShortHelp(
+        ("report runs/latest", "report runs/explore/latest", "report history.edn --model snapshot-isolation"),
+        ("--kind", "--model"),
+    ),
+    "check": ShortHelp(
+        (
+            "check runs/latest --details",
+            "check runs/latest --known known.toml",
+            "check history.edn --model snapshot-isolation",
+        ),
+        ("--details", "--known", "--only-new", "--model", "--format"),
+    ),
+    "replay": ShortHelp(("replay runs/latest", "replay runs/latest --details"), ("--details", "--known", "--out")),
+    "shrink": ShortHelp(
+        ("shrink runs/latest --save-scenario short.toml", "shrink runs/latest --time-limit 2h"),
+        ("--save-scenario", "--time-limit", "--round-time", "--version"),
+    ),
+    "bug-report": ShortHelp(
+        ("bug-report runs/latest", "bug-report runs/explore/latest --out issues"),
+        ("--out", "--with-cluster-details"),
+    ),
+    "doctor": ShortHelp(
+        ("doctor --version v8.5.8", "doctor --cluster pd://HOST:2379", "doctor --hosts hosts.toml"),
+        ("--version", "--cluster", "--hosts", "--format"),
+    ),
+    "list": ShortHelp(("list workloads", "list faults", "list runs"), ("--out", "--format")),
+    "new": ShortHelp(("new workload ticket-sales", "new examples")),
+    "new workload": ShortHelp(("new workload ticket-sales",)),
+    "new k8s": ShortHelp(("new k8s shop", "new k8s shop --nemesis kill,partition"), ("--nemesis",)),
+    "new examples": ShortHelp(("new examples",)),
+    "cluster": ShortHelp(
+        (
+            "cluster up --name staging --version v8.5.8",
+            "run bank --cluster docker:staging",
+            "cluster down staging",
+        )
+    ),
+    "cluster up": ShortHelp(
+        ("cluster up --version v8.5.8", "cluster up --name small --pd 1 --kv 1"),
+        ("--name", "--version", "--topology", "--pd", "--kv", "--kv-config"),
+    ),
+    "cluster restore": ShortHelp(("cluster restore runs/latest",), ("--name", "--pd-image", "--kv-image", "--subnet")),
+    "cluster status": ShortHelp(("cluster status", "cluster status staging --format json"), ("--format",)),
+    "cluster heal": ShortHelp(
+        ("cluster heal staging", "cluster heal runs/latest", "cluster heal --hosts hosts.toml"), ("--hosts",)
+    ),
+    "cluster logs": ShortHelp(("cluster logs", "cluster logs staging --out staging-logs"), ("--out",)),
+    "cluster down": ShortHelp(("cluster down", "cluster down staging")),
+    "cluster clean": ShortHelp(("cluster clean",), ("--all",)),
+    "hosts": ShortHelp(
+        ("hosts pd://HOST:2379 --ssh tidb > hosts.toml", "hosts pd://HOST:2379 --compose shop > hosts.toml"),
+        ("--ssh", "--compose", "--cacert", "--cert", "--key"),
+    ),
+    "test-driver": ShortHelp(
+        ('test-driver --driver "python my_driver.py"', "test-driver --client client-rust --version v8.5.8"),
+        ("--driver", "--client", "--cluster", "--version", "--without"),
+        {"--cluster": "The cluster: in Docker, or running."},
+    ),
+    "selftest": ShortHelp(("selftest", "selftest unsynced-log"), ("--scenarios", "--table", "--format")),
+    "soak": ShortHelp(("soak", "soak --runs 1000 --tally soak.json"), ("--runs", "--tally", "--format", "--details")),
+    "isolation": ShortHelp(
+        ("isolation postgresql://USER@HOST/test", "isolation mysql://USER@HOST/test --only repeatable-read"),
+        ("--only", "--time-limit", "--reader"),
+    ),
+    "convert": ShortHelp(
+        ("convert runs/latest history.edn", "convert history.edn history.jsonl.gz"),
+        ("--columns",),
+    ),
+}
