@@ -22,6 +22,8 @@ from quorumquake.reports.progress import LiveDisplay
 from quorumquake.reports.search_overview import SearchOverview
 from quorumquake.reports.text_page import Page
 
+SEARCH_OF_TIKV: Final = "quorumquake explore --cluster docker"
+
 _LIVE_EVERY_S: Final = 0.5
 _TEXT: Final = 1_000  # characters of an explanation
 
@@ -62,6 +64,7 @@ def search_screen(summary: SearchSummary, code: ExitCode, report: str) -> str:
     screen = _screen(
         summary, code, [each.listed() for each in summary.findings], f"{summary.workload}, seed {summary.seed}"
     )
+    screen.fact("not tested", f"a real TiKV; `{SEARCH_OF_TIKV}` searches one")
     screen.fact("not seen", some_of([state for state in STATES if state not in summary.reached]))
     screen.verbatim("report", report)
     screen.verbatim("continue", summary.folder and _resume_command(summary))

@@ -17,6 +17,7 @@ from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.promises import DEEP_GUARANTEES, GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.library_facts import BeyondDriver
+from quorumquake.harness.config.option_table import DOCKER
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name, worst_code
 from quorumquake.harness.core.rng import Streams
@@ -36,6 +37,7 @@ from quorumquake.reports.guarantees import LiveTable, headline, render_guarantee
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.many_runs import known_in, missed_by_all
 from quorumquake.reports.run_facts import merged_facts, run_facts
+from quorumquake.reports.wording import tested_cluster
 from quorumquake.workloads.parts.registry import APPLICATION, make_workload, mistakes, workload_class
 
 OWN: Final = frozenset({"only", "max-recovery", "format"})  # options that runs do not have
@@ -93,7 +95,10 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     done = [outcome for each in outcomes.values() for outcome in each]
     for entry in known_in(done):
         say(f"warning: {warning}" if (warning := entry.warning()) else f"known: {entry.name}: {entry.words(len(done))}")
-    show(as_json(list(rows.values())) if typed.get("format") == "json" else _summary(list(rows.values()), done, page))
+    if typed.get("format") == "json":
+        show(as_json(list(rows.values())))
+    else:
+        show(_summary(list(rows.values()), done, page, is_simulated=cluster_in(common).simulated))
     untested = [ExitCode.UNKNOWN for row in rows.values() if row.verdict == NOT_TESTED]
     return worst_code([*(outcome.code for outcome in done), *untested])
 
@@ -107,20 +112,23 @@ def _check_plans(specs: Sequence[RunSpec], common: Mapping[str, Any]) -> None:
 
 def _announce(promises: int, specs: Sequence[RunSpec], seed: int) -> None:
     """Say what will be tested, and with which configuration."""
-    say(f"testing {count(promises, 'promise')}{used_client(specs[0]) if specs else ''}, seed {seed}")
+    where = tested_cluster(specs[0].cluster) + used_client(specs[0]) if specs else ""
+    say(f"testing {count(promises, 'promise')}{where}, seed {seed}")
     announce_notes([make_cluster(spec) for spec in specs if spec.docker], specs)
 
 
-def _summary(rows: Sequence[GuaranteeRow], runs: Sequence[RunOutcome], page: Path) -> str:
+def _summary(rows: Sequence[GuaranteeRow], runs: Sequence[RunOutcome], page: Path, *, is_simulated: bool) -> str:
     """Return the final text of ``guarantees``: the overall result and the path of the report.
 
-    It also names server events, such as flushes, that no run caused, and suggests ``--only`` if a promise was not
-    tested.
+    It also names server events, such as flushes, that no run caused. It suggests ``--only`` if a promise was not
+    tested, and ``--cluster docker`` if the cluster was simulated.
     """
     lines = ["", headline(rows), *filter(None, [missed_by_all(runs)])]
     others = [row.name for row in rows if row.verdict not in (NOT_TESTED, NOT_APPLICABLE)]
     if others and any(row.verdict == NOT_TESTED for row in rows):
         lines.append(f"to test the others alone: --only {','.join(others)}")
+    if is_simulated:
+        lines.append(f"the cluster was simulated; to test a real TiKV: {DOCKER} --version TAG")
     return "\n".join([*lines, f"report: {page}"])
 
 

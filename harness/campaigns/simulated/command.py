@@ -27,9 +27,9 @@ from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.search import LiveSearch, search_overview, search_screen, search_text
+from quorumquake.reports.search import SEARCH_OF_TIKV, LiveSearch, search_overview, search_screen, search_text
 from quorumquake.reports.search_overview import write_search_page
-from quorumquake.reports.wording import planned_faults
+from quorumquake.reports.wording import planned_faults, tested_cluster
 
 _RUNS: Final = 1000  # if neither --runs nor --time-limit nor --until-found limits the search
 
@@ -67,7 +67,9 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
             return run_trials({"": trial}, reporter, lambda *_: None)[""]
 
         base = search.base
-        say(f"exploring {base.workload}, seed {base.seed}, {planned_faults(base.nemesis, details=options.details)}")
+        faults = planned_faults(base.nemesis, details=options.details)
+        say(f"exploring {base.workload}{tested_cluster(base.cluster)}, seed {base.seed}, {faults}")
+        say(f"to search a real TiKV: {SEARCH_OF_TIKV} --version TAG")
         codes = []
         try:
             with LiveSearch(tally.summary) as live:

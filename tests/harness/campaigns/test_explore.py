@@ -115,3 +115,12 @@ def test_ctrl_c_ends_a_search_on_a_dask_cluster(tmp_path, scheduler):
     found = json.loads(output)
     assert found["interrupted"]
     assert found["runs"]
+
+
+@pytest.mark.long
+def test_a_plain_search_says_that_it_is_simulated_and_how_to_search_tikv(tmp_path):
+    done = quorumquake("explore", "register", "--runs", "1", "--seed", "1", cwd=tmp_path)
+    beginning = " ".join(done.stderr.splitlines()[:2])
+    for text in (beginning, done.stdout):
+        assert "simulated" in text
+        assert "explore --cluster docker" in text

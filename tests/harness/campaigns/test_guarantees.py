@@ -60,6 +60,14 @@ def test_a_known_bug_breaks_no_promise(tmp_path):
     assert "Apart from what is known: PAY-17." in page.read_text()
 
 
+@pytest.mark.long
+def test_promises_on_the_simulated_cluster_say_so_and_how_to_test_tikv(tmp_path):
+    done = quorumquake("guarantees", "--only", "deductions", "--seed", "1", "--time-limit", "3", cwd=tmp_path)
+    assert "simulated" in done.stderr.splitlines()[0]
+    assert "simulated" in done.stdout
+    assert "--cluster docker" in done.stdout
+
+
 def test_a_cluster_of_others_is_not_changed(tmp_path):
     cluster = ("--cluster", "pd://127.0.0.1:1", "--client", "client-go")
     code, rows, _ = guarantees(tmp_path, "--only", "old-snapshots,replicas,placement", *cluster)
