@@ -11,7 +11,7 @@ from quorumquake.cluster.api.probes import Probes
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, backup_process
-from quorumquake.cluster.tikv.clients.client_go.line_process import LineProcess
+from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.probes import ProbedCluster, open_probes
 from quorumquake.harness.feature import Run
@@ -49,7 +49,7 @@ async def own_probes(run: Run, keys: tuple[bytes, bytes] = (b"", b"")) -> AsyncI
 
 
 @contextlib.asynccontextmanager
-async def own_backups(run: Run) -> AsyncIterator[LineProcess[BackupReply]]:
+async def own_backups(run: Run) -> AsyncIterator[NumberedCalls[BackupReply]]:
     """Yield the process that coordinates backups. PD must answer at the start."""
     assert run.folder is not None
     with run.folder.clients.open("ab") as log:

@@ -11,7 +11,7 @@ import msgspec
 
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
-from quorumquake.cluster.tikv.clients.client_go.line_process import LineProcess, line_process
+from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls
 
 
 class Digest(msgspec.Struct, kw_only=True):
@@ -71,8 +71,8 @@ class BackupReply(msgspec.Struct, frozen=True):
 
 
 @contextlib.asynccontextmanager
-async def backup_process(pd: Sequence[str], access: Access, log: BinaryIO) -> AsyncIterator[LineProcess[BackupReply]]:
+async def backup_process(pd: Sequence[str], access: Access, log: BinaryIO) -> AsyncIterator[NumberedCalls[BackupReply]]:
     """Run the program until the block ends. The first line that it gets must be its set-up."""
     command = [str(await asyncio.to_thread(build_program)), "--backups", *access.words(), ",".join(pd)]
-    async with line_process("the coordinator of the backups", BackupReply, command, None, log) as process:
+    async with numbered_calls("the coordinator of the backups", BackupReply, command, None, log) as process:
         yield process

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import json
 import textwrap
 from collections.abc import Sequence
@@ -13,8 +11,9 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.tikv.clients.client_go.build import client_version
-from quorumquake.cluster.tikv.clients.client_go.fuzz_process import package_source, start_process
 from quorumquake.cluster.tikv.clients.client_go.lanes import Lanes
+from quorumquake.cluster.tikv.clients.client_go.line_process import Exited, LineProcess, start_process
+from quorumquake.cluster.tikv.clients.client_go.package_source import package_source
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
 from quorumquake.harness.system.aio import all_of
 
@@ -28,47 +27,39 @@ class Interpreters(Lanes):
     def __init__(self, executable: Path, prefix: str, lanes: int, *, own_cluster: bool) -> None:
         super().__init__(prefix, lanes)
         self._command = [str(executable), f"--own-cluster={str(own_cluster).lower()}"]
-        self._processes: dict[str, asyncio.subprocess.Process] = {}
+        self._processes: dict[str, LineProcess[tuple[StepOutcome, ...] | str]] = {}
         self.borders = [f"{lane}{half}/".encode() for lane in self._prefixes for half in (0, 1)]
 
     def abort(self) -> None:
         """Kill the processes in the middle of their programs, and start no further program."""
         self._is_aborted = True
         for process in self._processes.values():
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
+            process.kill()
 
     async def _ask(self, lane: str, program: Program) -> tuple[StepOutcome, ...] | str:
         if lane not in self._processes:
             command = [*self._command, f"--fuzz={lane}", *self._arguments]
-            self._processes[lane] = await start_process(command, self._environment, self._log)
-        process = self._processes[lane]
-        assert process.stdin is not None
-        assert process.stdout is not None
-        process.stdin.write(msgspec.json.encode(program) + b"\n")
+            with self._log.open("ab") as log:
+                self._processes[lane] = await start_process(command, self._environment, log, _decode)
         try:
-            line = await asyncio.wait_for(process.stdout.readline(), PROGRAM_S)
-            if line.endswith(b"\n"):
-                answer = _decode(line)
-                if not isinstance(answer, str) and any(outcome.stuck for outcome in answer):
-                    await self._end(lane)  # the open call must not disturb the next program
-                return answer
+            answer = await self._processes[lane].ask(program, PROGRAM_S)
         except TimeoutError:
             await self._end(lane)
             return "the program did not end in time"
-        if self._is_aborted:
-            return "the program was aborted"
-        self.has_crashed |= await process.wait() != 0
-        await self._end(lane)
-        with self._log.open("ab") as log:
-            log.write(b"client-go has ended in this program: %s\n" % msgspec.json.encode(program))
-        return f"client-go has ended; see {self._log.name}"
+        except Exited as exited:
+            if self._is_aborted:
+                return "the program was aborted"
+            self.has_crashed |= exited.code != 0
+            await self._end(lane)
+            with self._log.open("ab") as log:
+                log.write(b"client-go has ended in this program: %s\n" % msgspec.json.encode(program))
+            return f"client-go has ended; see {self._log.name}"
+        if not isinstance(answer, str) and any(outcome.stuck for outcome in answer):
+            await self._end(lane)  # the open call must not disturb the next program
+        return answer
 
     async def _end(self, lane: str) -> None:
-        process = self._processes.pop(lane)
-        with contextlib.suppress(ProcessLookupError):
-            process.kill()
-        await process.communicate()
+        await self._processes.pop(lane).close()
 
     async def close(self) -> None:
         """End all processes."""

@@ -1,106 +1,133 @@
-"""A Go process that takes one request in JSON on each line, carries them out at the same time, and replies likewise."""
+"""A Go process that takes one request in JSON on each line, and replies likewise."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
+import os
+import signal
 from asyncio.subprocess import PIPE, Process
-from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, BinaryIO, Final, Generic, Protocol, TypeVar
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from typing import IO, Final, Generic, TypeVar
 
 import msgspec
 
-from quorumquake.harness.core.errors import EnvironmentFailure
-
-_GRACE_S: Final = 60.0  # the program keeps each limit itself, unless it gets no processor
 _LINE_BYTES: Final = 2**30  # the records of a replica are one line
+_encode: Final = msgspec.json.Encoder().encode
+
+R = TypeVar("R")
 
 
-class Numbered(Protocol):
-    """A reply."""
-
-    @property
-    def id(self) -> int:
-        """The number of its request."""
-        ...
+class NoReply(Exception):
+    """The process has ended without a reply."""
 
 
-R = TypeVar("R", bound=Numbered)
+class Exited(NoReply):
+    """The process has exited or was killed. ``code`` is its exit code, or minus the number of the signal."""
+
+    def __init__(self, code: int | None) -> None:
+        super().__init__("client-go has ended")
+        self.code = code
 
 
 class LineProcess(Generic[R]):
-    """Matches replies to requests. A request that is cancelled still runs to its end, so it releases its lock."""
+    """Matches replies to requests by a key, and discards a reply that no request awaits. Always call ``close``."""
 
-    def __init__(self, name: str, reply_type: type[R], process: Process) -> None:
-        assert process.stdin is not None
-        assert process.stdout is not None
-        self._name = name
-        self._reply_type = reply_type
-        self._requests = process.stdin
-        self._replies = process.stdout
-        self._numbers = itertools.count(1)
-        self._waiting: dict[int, asyncio.Future[R | None]] = {}
-        self._failure = ""
+    def __init__(self, child: Process, decode: Callable[[bytes], R], key_of: Callable[[R], Hashable]) -> None:
+        assert child.stdin is not None
+        assert child.stdout is not None
+        self._child = child
+        self._requests = child.stdin
+        self._replies = child.stdout
+        self._waiting: dict[Hashable, asyncio.Future[R | None]] = {}
+        self._malformed = ""
+        self._reader = asyncio.create_task(self._read(decode, key_of))
+        self._reader.add_done_callback(self._fail_requests)
 
-    def send(self, **fields: Any) -> None:
-        """Write one line."""
-        self._requests.write(msgspec.json.encode(fields) + b"\n")
+    @property
+    def has_ended(self) -> bool:
+        """Whether the process is gone, and all its replies are delivered."""
+        return self._reader.done()
 
-    async def ask(self, op: str, limit_s: float, **fields: Any) -> R:
-        """Return the reply to a request. Raise an EnvironmentFailure if the program gives none."""
-        if self._failure:
-            raise EnvironmentFailure(self._failure)
-        number = next(self._numbers)
-        self._waiting[number] = asyncio.get_running_loop().create_future()
+    def send(self, message: object) -> None:
+        """Write one line, unless the process has ended."""
+        if not self._requests.is_closing():
+            self._requests.write(_encode(message) + b"\n")
+
+    async def ask(self, request: object, limit_s: float, key: Hashable = None) -> R:
+        """Return the reply to a request.
+
+        After a timeout or a cancellation, the process goes on, and its reply may still come. So do not use the key
+        again with this process.
+
+        Raises:
+            TimeoutError: no reply has come within the limit.
+            Exited: the process has ended.
+            NoReply: it has sent a malformed or too long line, and was killed for that.
+        """
+        if not self.has_ended:
+            self.send(request)
+            waiter = self._waiting[key] = asyncio.get_running_loop().create_future()
+            try:
+                async with asyncio.timeout(limit_s):
+                    if (reply := await waiter) is not None:
+                        return reply
+            finally:
+                del self._waiting[key]
+        if self._malformed:
+            raise NoReply(f"client-go has sent a malformed reply: {self._malformed}")
+        raise Exited(self._child.returncode)
+
+    def kill(self) -> None:
+        """Kill the process, which fails the open requests."""
+        if self._child.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self._child.pid, signal.SIGKILL)  # ``Process.kill`` may reap it, and asyncio then warns
+
+    async def close(self) -> None:
+        """Kill the process, and wait until it is gone."""
+        self.kill()
+        await asyncio.wait([self._reader])
+
+    async def _read(self, decode: Callable[[bytes], R], key_of: Callable[[R], Hashable]) -> None:
         try:
-            self.send(id=number, op=op, limit_ms=max(1, round(limit_s * 1000)), **fields)
-            async with asyncio.timeout(limit_s + _GRACE_S):
-                reply = await self._waiting[number]
-        except TimeoutError:
-            raise EnvironmentFailure(f"{self._name} has not answered for {_GRACE_S:g} s") from None
-        finally:
-            del self._waiting[number]
-        if reply is None:
-            raise EnvironmentFailure(self._failure)
-        return reply
-
-    async def read_replies(self) -> None:
-        """Deliver replies until the program ends. Then fail all requests."""
-        decoder = msgspec.json.Decoder(self._reply_type)
-        try:
-            async for line in self._replies:
-                reply = decoder.decode(line)
-                self._deliver(reply.id, reply)
+            while (line := await self._replies.readline()).endswith(b"\n"):
+                reply = decode(line)
+                self._deliver(key_of(reply), reply)
         except (msgspec.DecodeError, ValueError) as error:
-            self._failure = f"{self._name} has sent a malformed reply: {error}"
+            self._malformed = str(error)
         finally:
-            self._failure = self._failure or f"{self._name} has ended: see the log of the clients"
-            for number in self._waiting:
-                self._deliver(number, None)
+            self.kill()  # a process that is exiting keeps its exit code
+            self._requests.close()
+            await self._replies.read()  # ``wait`` also waits for the end of the output
+            await self._child.wait()
 
-    def _deliver(self, number: int, reply: R | None) -> None:
-        if (waiter := self._waiting.get(number)) and not waiter.done():
+    def _fail_requests(self, _reader: object) -> None:
+        for key in self._waiting:
+            self._deliver(key, None)
+
+    def _deliver(self, key: Hashable, reply: R | None) -> None:
+        if (waiter := self._waiting.get(key)) and not waiter.done():
             waiter.set_result(reply)
 
 
-@contextlib.asynccontextmanager
-async def line_process(
-    name: str, reply_type: type[R], command: Sequence[str], environment: Mapping[str, str] | None, log: BinaryIO | None
-) -> AsyncIterator[LineProcess[R]]:
-    """Run a program until the block ends. Ctrl-C does not reach it, so it can go on during the healing."""
-    try:
-        child = await asyncio.create_subprocess_exec(
-            *command, stdin=PIPE, stdout=PIPE, stderr=log, env=environment, limit=_LINE_BYTES, start_new_session=True
-        )
-    except OSError as error:
-        raise EnvironmentFailure(f"{name} cannot start: {error}") from None
-    process = LineProcess(name, reply_type, child)
-    reader = asyncio.create_task(process.read_replies())
-    try:
-        yield process
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            child.kill()
-        await reader
-        await child.wait()
+async def start_process(
+    command: Sequence[str],
+    environment: Mapping[str, str] | None,
+    log: IO[bytes] | None,
+    decode: Callable[[bytes], R],
+    key_of: Callable[[R], Hashable] = lambda _: None,
+) -> LineProcess[R]:
+    """Start a program. Ctrl-C does not reach it, so it can finish its work. Raises OSError.
+
+    Args:
+        command: the program and its arguments.
+        environment: that of the process; None for ours.
+        log: the file for its standard error; None for ours.
+        decode: converts a line to a reply.
+        key_of: returns the key of a reply's request. Without it, only one request may be open.
+    """
+    child = await asyncio.create_subprocess_exec(
+        *command, stdin=PIPE, stdout=PIPE, stderr=log, env=environment, limit=_LINE_BYTES, start_new_session=True
+    )
+    return LineProcess(child, decode, key_of)

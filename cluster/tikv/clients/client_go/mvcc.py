@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-from asyncio.subprocess import PIPE
+import tempfile
 from collections.abc import Sequence
 from typing import Final
 
@@ -13,6 +11,7 @@ import msgspec
 from quorumquake.cluster.hosts.tunnels import go_environment
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
+from quorumquake.cluster.tikv.clients.client_go.line_process import Exited, start_process
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.mvcc_records import KeyRecords
@@ -54,20 +53,18 @@ async def read_records(addresses: Sequence[str], access: Access, query: RecordsQ
     Raises:
         EnvironmentFailure: PD does not answer, or the program fails.
     """
-    command = (build_program(), "--records", *access.words(), ",".join(addresses))
-    process = await asyncio.create_subprocess_exec(
-        *command, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=go_environment(addresses[0])
-    )
+    command = [str(build_program()), "--records", *access.words(), ",".join(addresses)]
     limit_s = _STEPS * query.step_ms / 1000
-    try:
-        answer, errors = await asyncio.wait_for(process.communicate(msgspec.json.encode(query)), limit_s)
-    except TimeoutError:
-        raise EnvironmentFailure(f"the cluster did not answer within {limit_s:g} s") from None
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            process.kill()
-        await process.wait()
-    if process.returncode:
-        last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
-        raise EnvironmentFailure(printable(last_line, 300) or f"client-go exited with code {process.returncode}")
-    return msgspec.json.decode(answer, type=FoundRecords)
+    decode = msgspec.json.Decoder(FoundRecords).decode
+    with tempfile.TemporaryFile() as log:
+        process = await start_process(command, go_environment(addresses[0]), log, decode)
+        try:
+            return await process.ask(query, limit_s)
+        except TimeoutError:
+            raise EnvironmentFailure(f"the cluster did not answer within {limit_s:g} s") from None
+        except Exited as exited:
+            log.seek(0)
+            last_line = log.read().decode(errors="replace").strip().rpartition("\n")[2]
+            raise EnvironmentFailure(printable(last_line, 300) or f"client-go exited with code {exited.code}") from None
+        finally:
+            await process.close()

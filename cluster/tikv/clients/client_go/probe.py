@@ -9,7 +9,7 @@ from typing import BinaryIO
 import msgspec
 
 from quorumquake.cluster.api.probes import MetLock, Outcome
-from quorumquake.cluster.tikv.clients.client_go.line_process import LineProcess, line_process
+from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls
 from quorumquake.harness.core.probes import LockState, ReplicaRecords
 
 
@@ -59,11 +59,11 @@ class ProbeReply(msgspec.Struct, frozen=True):
     records: ReplicaRecords | None = None
 
 
-ProbeProcess = LineProcess[ProbeReply]
+ProbeProcess = NumberedCalls[ProbeReply]
 
 
 def probe_process(
     command: Sequence[str], environment: Mapping[str, str] | None = None, log: BinaryIO | None = None
 ) -> AbstractAsyncContextManager[ProbeProcess]:
     """Run the program until the block ends."""
-    return line_process("the program of the probes", ProbeReply, command, environment, log)
+    return numbered_calls("the program of the probes", ProbeReply, command, environment, log)

@@ -3,25 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
-import os
 import re
-import signal
 import textwrap
 from collections.abc import Mapping, Sequence
+from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.tikv.clients.client_go.fuzz_process import package_source, start_process
+from quorumquake.cluster.tikv.clients.client_go.line_process import Exited, LineProcess, NoReply, start_process
+from quorumquake.cluster.tikv.clients.client_go.package_source import package_source
 from quorumquake.harness.core.requests import FIRST, Ask, Message, Sent
 from quorumquake.harness.system.go_program import CLIENT
 
 ANSWER_S: Final = 60.0  # the Go process waits for up to 30 s for a region
 _MODULES: Final = ("github.com/pingcap/kvproto", "google.golang.org/grpc")
-_encode: Final = msgspec.json.Encoder().encode
 _decode: Final = msgspec.json.Decoder(tuple[str, Message | str]).decode
 
 
@@ -42,10 +40,8 @@ class Sender:
         self._command = command
         self._environment = environment
         self._log = log
-        self._process: asyncio.subprocess.Process | None = None
-        self._reading: asyncio.Task[None] | None = None
+        self._process: LineProcess[tuple[str, Message | str]] | None = None  # a reply begins with its lane
         self._starting = asyncio.Lock()
-        self._awaited: dict[str, asyncio.Future[Message | str]] = {}  # by lane
 
     async def ask(self, lane: str, ask: Ask) -> Message:
         """Send the next request of a lane, and return its answer.
@@ -53,60 +49,40 @@ class Sender:
         Raises:
             Abandoned: the cluster has failed, the program is too slow, or the process has ended.
         """
-        process = self._process or await self._start()
-        assert process.stdin is not None
-        awaited = self._awaited[lane] = asyncio.get_running_loop().create_future()
-        process.stdin.write(_encode({"lane": lane, "call": ask.call, "request": ask.request, "at": ask.at}) + b"\n")
+        process = await self._running_process()
+        request = {"lane": lane, "call": ask.call, "request": ask.request, "at": ask.at}
         try:
-            async with asyncio.timeout(ANSWER_S):
-                answer = await awaited
+            _, answer = await process.ask(request, ANSWER_S, lane)
         except TimeoutError:
-            await self.close()
+            await process.close()
             raise Abandoned("the sender did not answer in time") from None
         except asyncio.CancelledError:
-            await self.close()  # the next request must not get this answer
+            await process.close()  # the next request must not get this answer
             raise
+        except Exited:
+            raise Abandoned(f"the sender has ended; see {self._log.name}") from None
+        except NoReply as error:
+            raise Abandoned(str(error)) from None
         if isinstance(answer, str):
             raise Abandoned(answer)
         return answer
 
-    async def _start(self) -> asyncio.subprocess.Process:
+    async def _running_process(self) -> LineProcess[tuple[str, Message | str]]:
         async with self._starting:
-            if self._process is None:
-                self._process = await start_process(self._command, self._environment, self._log)
-                self._reading = asyncio.create_task(self._read(self._process))
+            if self._process is None or self._process.has_ended:
+                with self._log.open("ab") as log:
+                    self._process = await start_process(self._command, self._environment, log, _decode, itemgetter(0))
             return self._process
-
-    async def _read(self, process: asyncio.subprocess.Process) -> None:
-        """Pass each answer to its lane, until the process ends."""
-        assert process.stdin is not None
-        assert process.stdout is not None
-        try:
-            while (line := await process.stdout.readline()).endswith(b"\n"):
-                self._deliver(*_decode(line))
-        finally:
-            self.abort()
-            process.stdin.close()
-            await process.wait()
-            self._process = None
-            for lane in list(self._awaited):
-                self._deliver(lane, f"the sender has ended; see {self._log.name}")
-
-    def _deliver(self, lane: str, answer: Message | str) -> None:
-        if not (awaited := self._awaited.pop(lane)).done():
-            awaited.set_result(answer)
 
     def abort(self) -> None:
         """Kill the process in the middle of its programs."""
-        if self._process is not None and self._process.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self._process.pid, signal.SIGKILL)  # ``kill`` may reap it, and asyncio then prints a warning
+        if self._process is not None:
+            self._process.kill()
 
     async def close(self) -> None:
         """End the process."""
-        self.abort()
-        if self._reading is not None:
-            await asyncio.wait([self._reading])
+        if self._process is not None:
+            await self._process.close()
 
 
 def standalone_source(
