@@ -22,7 +22,7 @@ from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.docker.objects import SubnetInUse
 from quorumquake.cluster.tikv.data_archive import data_stream, verify_archives
 from quorumquake.cluster.tikv.layout import CONFIG, ClusterLayout, NodeSpec, layer_named
-from quorumquake.cluster.tikv.pd_api import until
+from quorumquake.cluster.tikv.pd_api import until_pd
 from quorumquake.cluster.tikv.readiness import wait_for_leader
 from quorumquake.cluster.tikv.settings import laid_over
 from quorumquake.cluster.tikv_in_docker import DockerCluster
@@ -78,11 +78,11 @@ class RestoredCluster(DockerCluster):
         on_step("starting PD")
         await self.servers.start_all("pd")
         await wait_for_leader(self.api, self.pd_addresses, self._require_pd_majority)
-        if not await until(self._stop_scheduling, bool, SERVE_S):
+        if not await until_pd(self._stop_scheduling, bool, SERVE_S):
             self.problems.append("PD did not stop its scheduling, so it may move replicas")
         on_step("waiting for the stores and the leaders of their regions")
         await self.servers.start_all("tikv")
-        if not await until(self._serves, bool, SERVE_S):
+        if not await until_pd(self._serves, bool, SERVE_S):
             self.problems.append(f"after {SERVE_S:g} s, a store does not answer or a region has no leader")
         for name in await self._ended("pd") + await self._ended("tikv"):
             self.problems.append(f"{name} has ended; `quorumquake cluster logs {self.layout.name}` saves its log")

@@ -25,7 +25,7 @@ from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import Journal
-from quorumquake.harness.system.aio import all_of
+from quorumquake.harness.system.aio import all_of, until
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
 from quorumquake.nemesis.agenda import LateSplits
 from quorumquake.nemesis.blast_radius import admit
@@ -231,12 +231,12 @@ class NemesisClient:
 
     async def _wait_for_pd(self) -> None:
         """Wait until PD has a leader, or for the longest that an election takes."""
-        clock = asyncio.get_running_loop()
-        deadline = clock.time() + PD_ELECTION_S
-        await self._faults.look()
-        while self._topology.pds and self._faults.pd_leader() is None and clock.time() < deadline:
-            await asyncio.sleep(POLL_S)
+
+        async def has_leader() -> bool:
             await self._faults.look()
+            return not self._topology.pds or self._faults.pd_leader() is not None
+
+        await until(has_leader, bool, PD_ELECTION_S, POLL_S)
 
     async def close(self) -> None:
         """Heal what is still in force after an interrupted run: no fault may outlive the test."""

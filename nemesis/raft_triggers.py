@@ -22,6 +22,7 @@ from quorumquake.harness.config.option_types import FLAG, NAMES, choice, whole_n
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.raft_tally import RaftSighting
+from quorumquake.harness.system.aio import until
 from quorumquake.nemesis.churn import attempt, has_border, spare_border
 from quorumquake.nemesis.effects import Effect
 from quorumquake.nemesis.fault import InstantFault, Parameter
@@ -200,13 +201,11 @@ async def _lag(members: RegionMembers, rule: RaftRule, situation: Situation) -> 
 
 async def _await_trigger(relay: RaftMessages, rule: RaftRule, watch_s: float, situation: Situation) -> RaftSighting:
     """Return the message that triggers a rule. Raise NotApplicable if none comes in time."""
-    clock = asyncio.get_running_loop()
-    deadline = min(clock.time() + watch_s, situation.ends_at)
-    while (seen := (await relay.raft_tally(rule)).trigger) is None:
-        if clock.time() > deadline:
-            raise NotApplicable(f"no store sent a {rule.after}")
-        await asyncio.sleep(POLL_S)
-    return seen
+    limit_s = min(watch_s, situation.ends_at - asyncio.get_running_loop().time())
+    tally = await until(lambda: relay.raft_tally(rule), lambda last: last.trigger is not None, limit_s, POLL_S)
+    if tally.trigger is None:
+        raise NotApplicable(f"no store sent a {rule.after}")
+    return tally.trigger
 
 
 @contextlib.asynccontextmanager

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any, Final
 
 from quorumquake.cluster.api import CombinedFaults, Evidence, Faults
 from quorumquake.harness.core.op import AWAIT_REPLICAS, LEAD_FROM
+from quorumquake.harness.system.aio import until
 
 POLL_S: Final = 0.2
 
@@ -21,10 +21,7 @@ async def perform_replica_step(f: str, value: dict[str, Any], faults: Faults) ->
     if f == LEAD_FROM:
         return await faults.lead_from(value["replica"])
     assert f == AWAIT_REPLICAS, f
-    clock = asyncio.get_running_loop()
-    deadline = clock.time() + value["limit_s"]
-    while (incomplete := await faults.incomplete_regions()) and clock.time() < deadline:  # noqa: ASYNC110
-        await asyncio.sleep(POLL_S)
+    incomplete = await until(faults.incomplete_regions, lambda count: not count, value["limit_s"], POLL_S)
     measured = {"incomplete_regions": incomplete}
     if isinstance(faults, CombinedFaults) and (replicas := await faults.replica_count()):
         measured["replicas"] = replicas

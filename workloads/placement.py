@@ -13,7 +13,7 @@ import msgspec
 from quorumquake.checkers.invariants import Finding, Invariant, Undecided
 from quorumquake.cluster.api import PLACE_REPLICAS, Store
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.placement import (
     Placed,
     find_replicas,
@@ -49,7 +49,7 @@ class Placement(SingleKeys):
         """Order PD to keep a replica in each zone, wait up to ``SPREAD_S`` for that, then write the initial values."""
         async with _pd(store) as api:
             await spread_over_zones(api)
-            await until(partial(find_replicas, api), is_spread, SPREAD_S)
+            await until_pd(partial(find_replicas, api), is_spread, SPREAD_S)
         await super().setup(store)
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:

@@ -19,7 +19,7 @@ from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import KILLED, START_S, ServerExit
-from quorumquake.harness.system.aio import shield
+from quorumquake.harness.system.aio import shield, until
 
 T = TypeVar("T")
 
@@ -264,19 +264,11 @@ class Server:
         start first waits until the other servers are ready for it.
         """
         await self._profile.before_order(self.name, order)
-        deadline = time.monotonic() + OTHERS_S
-        while order == "start" and time.monotonic() < deadline:
-            if await self._profile.may_start(self.host.role):
-                break
-            await asyncio.sleep(0.1)
+        if order == "start":
+            await until(lambda: self._profile.may_start(self.host.role), bool, OTHERS_S, 0.1, last_try=False)
         await self.alone(lambda: self._give(order))
-        deadline = time.monotonic() + STATE_S
-        while True:
-            state = await self.state()
-            # A dead server stays dead: it may have given up its start already.
-            if state.status in (_ORDERS[order][1], "dead", "gone") or time.monotonic() > deadline:
-                return state
-            await asyncio.sleep(0.02)
+        final = (_ORDERS[order][1], "dead", "gone")  # a dead server stays dead: it may have given up its start already
+        return await until(self.state, lambda state: state.status in final, STATE_S, 0.02)
 
     async def _give(self, order: Order) -> None:
         """Make the host start, stop, kill, pause or resume the server, if its current state needs that.

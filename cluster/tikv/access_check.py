@@ -21,6 +21,7 @@ from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import retry
 
 TIMEOUT_S: Final = 3.0  # for each step of a connection
 _NOT_YET_VALID, _EXPIRED, _OTHER_NAME, _OTHER_ADDRESS = 9, 10, 62, 64  # OpenSSL's X509_V_ERR_*
@@ -194,21 +195,21 @@ async def probe(store: Store, addresses: Sequence[str]) -> None:
             f"no PD answers at {where} ({error}): check that the cluster runs and that this is PD's client address"
             f"{direct}"
         ) from None
-    deadline = asyncio.get_running_loop().time() + RETRY_S
-    while True:
-        try:
-            return await read_one_key(store)
-        except StoreError as error:
-            for sign, sentence in (_WRONG_RAW_API if raw else _WRONG_API).items():
-                if sign in str(error):
-                    raise EnvironmentFailure(f"the cluster at {where} {sentence}") from None
-            if asyncio.get_running_loop().time() >= deadline:
-                raise EnvironmentFailure(
-                    f"a read from the cluster at {where} failed ({error}): check that PD and the stores are running"
-                    if raw
-                    else f"PD answers at {where}, but a read failed ({error}): check that the TiKV stores are running"
-                ) from None
-        await asyncio.sleep(0.5)
+
+    def wrong_api(error: StoreError) -> str:
+        signs = _WRONG_RAW_API if raw else _WRONG_API
+        return next((sentence for sign, sentence in signs.items() if sign in str(error)), "")
+
+    try:
+        await retry(lambda: read_one_key(store), StoreError, RETRY_S, 0.5, wrong_api)
+    except StoreError as error:
+        if sentence := wrong_api(error):
+            raise EnvironmentFailure(f"the cluster at {where} {sentence}") from None
+        raise EnvironmentFailure(
+            f"a read from the cluster at {where} failed ({error}): check that PD and the stores are running"
+            if raw
+            else f"PD answers at {where}, but a read failed ({error}): check that the TiKV stores are running"
+        ) from None
 
 
 async def read_one_key(store: Store) -> None:

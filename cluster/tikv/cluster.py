@@ -19,7 +19,7 @@ from quorumquake.cluster.tikv.access_check import check_keyspace
 from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.meter import StoreMeter
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.cluster.tikv.readiness import TikvProfile, split_at, spread_leaders, wait_for_leader, wait_until_ready
 from quorumquake.harness.config.library_facts import Library
@@ -145,4 +145,4 @@ class TikvCluster(HostCluster):
         def has_followed(found_ms: float | None) -> bool:
             return found_ms is not None and abs(found_ms - offset_ns / MILLISECOND) < TSO_TOLERANCE_MS
 
-        return {"tso_offset_ms": await until(read_offset_ms, has_followed, TSO_S)}
+        return {"tso_offset_ms": await until_pd(read_offset_ms, has_followed, TSO_S)}

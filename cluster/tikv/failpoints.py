@@ -18,11 +18,10 @@ from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.cluster.tikv.access import PLAIN
 from quorumquake.cluster.tikv.layout import KV_STATUS_PORT
-from quorumquake.cluster.tikv.pd_api import until
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import NO_EFFECT
 from quorumquake.harness.history.server_exits import FAILPOINT_MARK, failpoint_message
-from quorumquake.harness.system.aio import all_of
+from quorumquake.harness.system.aio import all_of, until
 
 ANSWER_S: Final = 10.0  # one thread serves the status port, and also the metrics
 OPEN_S: Final = 5.0  # a store opens that port only after it has registered with PD

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorumquake.cluster.api import AIM_AT_CHANGES, Capability, Evidence
 from quorumquake.cluster.api.faults import Place
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 
 HAND_OVER_S: Final = 10.0
 
@@ -79,6 +79,6 @@ class Handovers:
             found = await self._api.region_of(key)
             return found is not None and found.leader == next_leader.id
 
-        if not (moved := bool(await until(has_moved, bool, HAND_OVER_S))):
+        if not (moved := bool(await until_pd(has_moved, bool, HAND_OVER_S))):
             await self._api.withdraw(region.id)
         return Evidence(moved, {"region": region.id, "new_leader": store, "new_replica": is_new})

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from quorumquake.cluster.api import Node, OnStep
-from quorumquake.cluster.tikv.pd_api import PdApi, PdRegion, StoreInfo, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdRegion, StoreInfo, until_pd
 from quorumquake.harness.config.deployment import Labels
 
 _SPREAD_S: Final = 60.0
@@ -32,7 +32,7 @@ async def wait_for_spread(api: PdApi, labels: Labels | None, on_step: OnStep) ->
     async def ask() -> tuple[list[StoreInfo], list[PdRegion], int]:
         return await api.stores(), await api.regions(), await api.replicas()
 
-    found = await until(ask, lambda now: all(_is_spread(region, now[0], now[2]) for region in now[1]), _SPREAD_S)
+    found = await until_pd(ask, lambda now: all(_is_spread(region, now[0], now[2]) for region in now[1]), _SPREAD_S)
     if found is None or not labels.zone_key:
         return {}
     stores, regions, _ = found

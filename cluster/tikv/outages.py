@@ -11,7 +11,7 @@ from quorumquake.cluster.api import KEEP_OUTAGES, REPLACE_NODES, Capability, Evi
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.handovers import Handovers
 from quorumquake.cluster.tikv.outage_settings import SHORT_DOWN_TIME, STORE_DOWN_TIME
-from quorumquake.cluster.tikv.pd_api import PdError, until
+from quorumquake.cluster.tikv.pd_api import PdError, until_pd
 
 IDLE_PREFIX: Final = b"qq~idle/"  # after all keys of workloads, which begin with "qq/"
 _BALANCERS: Final = ("balance-leader-scheduler", "balance-region-scheduler")
@@ -51,10 +51,10 @@ class TikvOutages:
         """Let each store lead an idle region, and wait for all replicas, as far as that is possible in time."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_PREPARE_S):
-                await until(self._api.leader, bool, _PREPARE_S)
+                await until_pd(self._api.leader, bool, _PREPARE_S)
                 await self._pause_balancers(_PREPARE_S + calm_s)
                 await asyncio.gather(*map(self._lead_idle_region, self.idle_keys))
-                await until(self._pd.incomplete_regions, lambda count: count == 0, _PREPARE_S)
+                await until_pd(self._pd.incomplete_regions, lambda count: count == 0, _PREPARE_S)
         await self._pause_balancers(calm_s + _ORDER_S)
 
     async def _pause_balancers(self, seconds: float) -> None:
@@ -72,7 +72,7 @@ class TikvOutages:
                 return not place.is_moving
             return (await self._handovers.hand_over(key, store)).verified
 
-        await until(leads, bool, _PREPARE_S)
+        await until_pd(leads, bool, _PREPARE_S)
 
     async def hold_down(self, node: str, *, on: bool) -> dict[str, Any]:
         """Stop or resume the restarts of a server that ends itself. Return how many idle regions a store leads."""
@@ -102,7 +102,7 @@ class TikvOutages:
             return Evidence(verified=True, measured={"member": "new"})
         if node not in self._replicas:
             return Evidence(verified=True)
-        left = await until(lambda: self._count_replicas(node), lambda count: count == 0, _REPLACE_S)
+        left = await until_pd(lambda: self._count_replicas(node), lambda count: count == 0, _REPLACE_S)
         await self._api.change_setting(STORE_DOWN_TIME, self._usual_down_time)
         before = self._replicas.pop(node)
         replaced = None if left is None else max(before - left, 0)
@@ -119,5 +119,5 @@ class TikvOutages:
             await self._api.remove_member(node)
             return False
 
-        if not await until(is_removed, bool, _REMOVE_S):
+        if not await until_pd(is_removed, bool, _REMOVE_S):
             raise PdError(f"PD did not remove its member {node} within {_REMOVE_S:g} s")

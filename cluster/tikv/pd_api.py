@@ -6,12 +6,10 @@ Methods take keys as clients know them. PD stores keys as TiKV sorts them, after
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 import re
 import ssl
-import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, Literal, TypeVar
@@ -24,11 +22,10 @@ from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.disk_size import is_low_space, parse_size
 from quorumquake.cluster.tikv.locations import Location, distance, location_of
 from quorumquake.harness.core.stored_keys import encode_key
+from quorumquake.harness.system.aio import until
 
 T = TypeVar("T")
 
-_PAUSE_S: Final = 0.1
-_LONGEST_PAUSE_S: Final = 0.5  # under churn, several faults wait at once, and their questions take CPU from the servers
 _OWN_SAFE_POINT: Final = ("keyspace_level", "keyspace_level_gc", "v2")  # in a keyspace's config, by version of PD
 _REFUSED_ORDER: Final = re.compile("failed to add operator|has abnormal peer|operator not found")
 _EVICT: Final = "evict-leader-scheduler"
@@ -117,24 +114,20 @@ class MemberInfo(msgspec.Struct, frozen=True):
     healthy: bool
 
 
-async def until(ask: Callable[[], Awaitable[T]], holds: Callable[[T], bool], limit_s: float) -> T | None:
+async def until_pd(ask: Callable[[], Awaitable[T]], holds: Callable[[T], bool], limit_s: float) -> T | None:
     """Ask PD repeatedly until ``holds`` accepts its answer; return the last answer.
 
-    If the limit passes first, that is an answer which ``holds`` rejected, or None if the last question failed.
+    If the limit passes first, that is an answer which ``holds`` rejected, or None if the last question failed. No
+    question begins after the limit, because many of them also give PD an order.
     """
-    deadline = time.monotonic() + limit_s
-    last: T | None = None
-    pause_s = _PAUSE_S
-    while time.monotonic() < deadline:
+
+    async def answer() -> T | None:
         try:
-            last = await ask()
+            return await ask()
         except PdError:
-            last = None
-        if last is not None and holds(last):
-            break
-        await asyncio.sleep(pause_s)
-        pause_s = min(pause_s * 1.2, _LONGEST_PAUSE_S)
-    return last
+            return None
+
+    return await until(answer, lambda last: last is not None and holds(last), limit_s, last_try=False)
 
 
 class PdApi:

@@ -10,7 +10,7 @@ from typing import Final
 
 from quorumquake.cluster.api import BEGINS_THERE, Evidence
 from quorumquake.cluster.api.raft import RegionMembers
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo, until_pd
 from quorumquake.cluster.tikv.readiness import spread_leaders
 from quorumquake.harness.system.shared_question import SharedQuestion
 
@@ -123,7 +123,7 @@ class PdFaults:
         if before is None:
             return Evidence(verified=False, measured={"before": None})
         await self._api.resign_leader()
-        after = await until(self._api.leader, lambda leader: leader != before, OPERATION_S)
+        after = await until_pd(self._api.leader, lambda leader: leader != before, OPERATION_S)
         return Evidence(after not in {None, before}, {"before": before, "after": after})
 
     async def transfer_region_leader(self, key: bytes) -> Evidence:
@@ -160,7 +160,7 @@ class PdFaults:
                     await self._api.transfer_leader(region, wanted[region])
             return len(others)
 
-        left = await until(led_by_others, lambda others: not others, LEAD_S)
+        left = await until_pd(led_by_others, lambda others: not others, LEAD_S)
         return Evidence(left == 0, {"led_by_others": left})
 
     async def replica_count(self) -> int | None:
@@ -228,7 +228,7 @@ class PdFaults:
 
         done = False
         try:
-            done = bool(await until(merged, bool, OPERATION_S))
+            done = bool(await until_pd(merged, bool, OPERATION_S))
         finally:
             if not done:  # PD would go on for up to 22 minutes, in which no store can leave that has one of the regions
                 await self._api.withdraw(source.id, target.id)
@@ -263,7 +263,7 @@ class PdFaults:
         """
         region = None
         try:
-            region = await until(lambda: self._region(key), holds, limit_s or OPERATION_S)
+            region = await until_pd(lambda: self._region(key), holds, limit_s or OPERATION_S)
         finally:
             if region is None or not holds(region):
                 await self._api.withdraw(ordered.id)
@@ -284,11 +284,11 @@ async def wait_for_store(api: PdApi, address: str) -> Evidence:
     async def find() -> StoreInfo | None:
         return await _store_at(api, address)
 
-    store = await until(find, lambda found: found is not None and found.state == "Up", JOIN_S)
+    store = await until_pd(find, lambda found: found is not None and found.state == "Up", JOIN_S)
     if store is None or store.state != "Up":
         return Evidence(verified=False, measured={"state": store.state if store else "unknown to PD"})
     await _move_replica_to(api, store)
-    store = await until(find, lambda found: found is not None and found.regions > 0, JOIN_S)
+    store = await until_pd(find, lambda found: found is not None and found.regions > 0, JOIN_S)
     if store is None:
         return Evidence(verified=False, measured={"state": "PD does not answer"})
     measured = {"store": store.id, "address": address, "state": store.state, "regions": store.regions}
@@ -303,7 +303,7 @@ async def drain_store(api: PdApi, address: str) -> Evidence:
     await api.remove_store(store.id)
     # PD may still be moving replicas to the store, and tries for 12 minutes before it moves them away.
     await api.withdraw(*(region.id for region in await api.regions() if store.id in region.stores))
-    last = await until(lambda: api.store(store.id), lambda found: found.state == "Tombstone", DRAIN_S)
+    last = await until_pd(lambda: api.store(store.id), lambda found: found.state == "Tombstone", DRAIN_S)
     if last is None or last.state != "Tombstone":
         return Evidence(verified=False, measured={"store": store.id, "state": last.state if last else "unknown"})
     return Evidence(verified=True, measured={"store": store.id, "state": last.state, "regions": last.regions})

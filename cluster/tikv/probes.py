@@ -22,7 +22,7 @@ from quorumquake.cluster.tikv.clients.client_go.probe import (
     probe_process,
 )
 from quorumquake.cluster.tikv.meter import reachable_status_address
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.replica_state import read_replica_state
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.probes import LockState, ReplicaRecords, ReplicaState
@@ -86,7 +86,7 @@ class TikvProbes:
             self._note_stores(StoreView(each.id, each.address, each.status_address) for each in await api.stores())
             return {"cluster_id": await api.cluster_id(), "prefix": await api.key_prefix()}
 
-        if not (setup := await until(read, bool, _START_S)):
+        if not (setup := await until_pd(read, bool, _START_S)):
             raise EnvironmentFailure(f"the probes cannot start, because PD has not answered for {_START_S:g} s")
         self._process.send(**setup)
         await asyncio.gather(*map(self.member_state, self._members()))

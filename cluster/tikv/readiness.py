@@ -12,9 +12,10 @@ from typing import Final
 from quorumquake.cluster.hosts.host import Order, ServerProfile
 from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.cluster.tikv.meter import StoreMeter
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, until_pd
 from quorumquake.harness.core.errors import EnvironmentFailure, RegionsNotReady
 from quorumquake.harness.history.server_exits import FAILPOINT_PANIC_LINE
+from quorumquake.harness.system.aio import until
 
 READY_S: Final = 120.0
 SPLIT_S: Final = 60.0
@@ -33,17 +34,21 @@ async def wait_for_leader(api: PdApi, addresses: Sequence[str], check_alive: Cal
     Raises:
         EnvironmentFailure: there is none in time, or ``check_alive`` raises it.
     """
-    deadline = time.monotonic() + READY_S
-    while await api.leader() is None:
+
+    async def has_leader() -> bool:
+        if await api.leader() is not None:
+            return True
         await check_alive()
-        if time.monotonic() > deadline:
-            if any(await asyncio.gather(*map(_accepts, addresses))):
-                raise EnvironmentFailure(f"PD elected no leader within {READY_S:g} s")
-            raise EnvironmentFailure(
-                f"PD runs, but this machine could not connect to {', '.join(addresses)} within {READY_S:g} s: "
-                "check that no firewall or VPN blocks these addresses, or choose others with --subnet"
-            )
-        await asyncio.sleep(_PAUSE_S)
+        return False
+
+    if await until(has_leader, bool, READY_S, _PAUSE_S):
+        return
+    if any(await asyncio.gather(*map(_accepts, addresses))):
+        raise EnvironmentFailure(f"PD elected no leader within {READY_S:g} s")
+    raise EnvironmentFailure(
+        f"PD runs, but this machine could not connect to {', '.join(addresses)} within {READY_S:g} s: "
+        "check that no firewall or VPN blocks these addresses, or choose others with --subnet"
+    )
 
 
 async def _accepts(address: str) -> bool:
@@ -137,7 +142,7 @@ async def split_at(api: PdApi, keys: Sequence[bytes]) -> None:
             await api.split(missing)
         return len(missing)
 
-    missing = await until(split_missing, lambda count: not count, SPLIT_S)
+    missing = await until_pd(split_missing, lambda count: not count, SPLIT_S)
     if missing != 0:
         where = "PD does not answer" if missing is None else f"{missing} keys are left"
         raise await _failure(api, f"the cluster's regions could not be split within {SPLIT_S:g} s: {where}")
@@ -157,7 +162,7 @@ async def spread_leaders(api: PdApi, keys: Sequence[bytes]) -> None:
                 await api.transfer_leader(region.id, target)
         return moves
 
-    await until(move_leaders, lambda moves: not moves, SPREAD_S)  # PD refuses while a region is moving
+    await until_pd(move_leaders, lambda moves: not moves, SPREAD_S)  # PD refuses while a region is moving
 
 
 class TikvProfile(ServerProfile):

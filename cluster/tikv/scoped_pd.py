@@ -8,7 +8,7 @@ from urllib.parse import quote, urlsplit
 
 from quorumquake.cluster.hosts.inventory.file import HostsFile, NodeEntry
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, region_from, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, region_from, until_pd
 from quorumquake.cluster.tikv.readiness import split_at, spread_leaders
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 
@@ -123,7 +123,7 @@ class ScopedPdApi(PdApi):
 
     async def require_sound(self) -> None:
         """Raise an EnvironmentFailure if a member, a store or a replica is missing."""
-        problem = await until(self._problem, lambda found: not found, SETTLE_S)
+        problem = await until_pd(self._problem, lambda found: not found, SETTLE_S)
         if problem != "":
             raise EnvironmentFailure(f"the cluster is degraded: {problem or 'PD does not answer'}")
 

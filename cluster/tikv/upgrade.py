@@ -19,7 +19,7 @@ from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.layout import ClusterLayout
-from quorumquake.cluster.tikv.pd_api import PdError, until
+from quorumquake.cluster.tikv.pd_api import PdError, until_pd
 from quorumquake.cluster.tikv.versions import ProgramVersion, RunOnce, read_versions, refuse_downgrade
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import START_S
@@ -115,7 +115,7 @@ class NodeUpgrades:
             return found == expected if expected else bool(found)
 
         limit_s = max(SERVE_S - parts.seconds["start"], LEAST_SERVE_S)
-        version = await until(lambda: self._version_at_work(node), is_new, limit_s)
+        version = await until_pd(lambda: self._version_at_work(node), is_new, limit_s)
         parts.end("serve")
         measured["version"] = version or ""
         if not version or expected not in ("", version):
@@ -131,9 +131,9 @@ class NodeUpgrades:
     async def _catch_up(self, node: Server) -> str:
         """Wait until all servers and replicas are up after a node's upgrade; return what is missing, if anything."""
         is_pd = node.host.role == "pd"
-        if is_pd and not await until(lambda: self._api.has_loaded_regions(node.host_port), bool, LOADED_S):
+        if is_pd and not await until_pd(lambda: self._api.has_loaded_regions(node.host_port), bool, LOADED_S):
             return f"{node.name} has not loaded the regions"
-        return await until(self.why_not_now, lambda found: not found, WHOLE_S) or ""
+        return await until_pd(self.why_not_now, lambda found: not found, WHOLE_S) or ""
 
     async def _await_leaders(self, node: Server, before: int) -> int:
         """Wait until a store leads two thirds as many regions as before, or no more return; return their number.
@@ -150,7 +150,7 @@ class NodeUpgrades:
                 since = time.monotonic()
             return count >= before * 2 // 3 or time.monotonic() - since >= UNCHANGED_S
 
-        found = await until(lambda: self._count_leaders(node), is_over, RETURN_S)
+        found = await until_pd(lambda: self._count_leaders(node), is_over, RETURN_S)
         return most if found is None else found
 
     async def _count_leaders(self, node: Server, *, movable: bool = False) -> int:
@@ -183,11 +183,11 @@ class NodeUpgrades:
 
         try:
             await self._api.evict_leaders(store)
-            await until(lambda: self._count_leaders(node, movable=True), lambda count: not count, EVICT_S)
-            left = await until(lambda: self._count_leaders(node), lambda _: True, UNDO_S)
+            await until_pd(lambda: self._count_leaders(node, movable=True), lambda count: not count, EVICT_S)
+            left = await until_pd(lambda: self._count_leaders(node), lambda _: True, UNDO_S)
             yield -1 if left is None else left
         finally:
-            await until(is_free, bool, UNDO_S)
+            await until_pd(is_free, bool, UNDO_S)
 
     async def _swap(self, node: Server, parts: _Parts) -> None:
         """Stop the old server, and start the new release on its files. ``parts`` records how long both steps take."""

@@ -13,7 +13,7 @@ from quorumquake.cluster.api import QUEUED_DELAY, Node, OnStep
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.linux.delays import CLIENTS, Delays
 from quorumquake.cluster.tikv.cluster import TikvCluster
-from quorumquake.cluster.tikv.pd_api import PdError, until
+from quorumquake.cluster.tikv.pd_api import PdError, until_pd
 from quorumquake.cluster.tikv.placement import Placed, find_replicas, is_spread, keep_apart, remove_rules
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -68,14 +68,14 @@ class ZonedCluster:
             await keep_apart(api, names, replicas)
             return replicas
 
-        replicas = await until(label, bool, SPREAD_S) or 0
+        replicas = await until_pd(label, bool, SPREAD_S) or 0
 
         def is_done(regions: Sequence[Placed]) -> bool:
             shares = (Counter(region.zones).values() for region in regions)
             is_even = all(sum(each) == replicas and max(each) - min(each) <= 1 for each in shares)
             return is_even and is_spread(regions, min(len(names), replicas))
 
-        regions = replicas and await until(partial(find_replicas, api), is_done, SPREAD_S)
+        regions = replicas and await until_pd(partial(find_replicas, api), is_done, SPREAD_S)
         if not regions or not is_done(regions):
             raise EnvironmentFailure(f"PD did not spread the replicas over the zones within {SPREAD_S:g} s")
 

@@ -1,14 +1,18 @@
-"""Tasks that finish, even if another task fails or their caller is cancelled; and messages between event loops."""
+"""What asyncio lacks: tasks that finish despite a failure or a cancellation, polling, and messages between loops."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from typing import Any, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 from quorumquake.harness.system.children import Frames, frame
 
 T = TypeVar("T")
+E = TypeVar("E", bound=Exception)
+
+_FIRST_PAUSE_S: Final = 0.1
+_LONGEST_PAUSE_S: Final = 0.5  # under churn, several faults wait at once, and their questions take CPU from the servers
 
 
 async def all_of(work: Iterable[Awaitable[T]]) -> list[T]:
@@ -49,6 +53,64 @@ def shield(inner: asyncio.Future[T]) -> asyncio.Future[T]:
     inner.add_done_callback(pass_on)
     outer.add_done_callback(abandon)
     return outer
+
+
+async def until(
+    ask: Callable[[], Awaitable[T]],
+    holds: Callable[[T], object],
+    limit_s: float,
+    pause_s: float | None = None,
+    *,
+    last_try: bool = True,
+) -> T:
+    """Ask until ``holds`` accepts the answer or the limit has passed, and return the last answer.
+
+    It asks at least once, never cancels a question, and passes on its errors.
+
+    Args:
+        ask: the question.
+        holds: whether an answer ends the wait.
+        limit_s: on the clock of the event loop, which is virtual in a simulation.
+        pause_s: between two questions; None for a pause that grows from 0.1 to 0.5 s.
+        last_try: whether to ask once more if the limit passes during a pause.
+    """
+    now = asyncio.get_running_loop().time
+    deadline = now() + limit_s
+    growing_s = _FIRST_PAUSE_S
+    while not holds(answer := await ask()) and now() < deadline:
+        await asyncio.sleep(growing_s if pause_s is None else pause_s)
+        growing_s = min(growing_s * 1.2, _LONGEST_PAUSE_S)
+        if not last_try and now() >= deadline:
+            break
+    return answer
+
+
+async def until_true(condition: Callable[[], bool], limit_s: float, pause_s: float) -> bool:
+    """Wait like ``until`` for a condition that needs no ``await``; return whether it holds."""
+
+    async def ask() -> bool:
+        return condition()
+
+    return await until(ask, bool, limit_s, pause_s)
+
+
+async def retry(
+    call: Callable[[], Awaitable[T]],
+    error_type: type[E],
+    limit_s: float,
+    pause_s: float,
+    is_final: Callable[[E], object] = lambda _: False,
+) -> T:
+    """Repeat a call while it raises ``error_type``. Raise the error if it is final, or if the limit has passed."""
+    now = asyncio.get_running_loop().time
+    deadline = now() + limit_s
+    while True:
+        try:
+            return await call()
+        except error_type as error:
+            if is_final(error) or now() >= deadline:
+                raise
+        await asyncio.sleep(pause_s)
 
 
 def real_time_runner() -> asyncio.Runner:

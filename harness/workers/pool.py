@@ -28,7 +28,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.time import MICROSECOND, SECOND, RealClock
 from quorumquake.harness.feature import Feature, names_of
-from quorumquake.harness.system.aio import all_of, shield
+from quorumquake.harness.system.aio import all_of, shield, until_true
 from quorumquake.harness.workers.connection import (
     CLIENT_KILLED,
     HUNG,
@@ -203,10 +203,8 @@ class WorkerPool:
             task.cancel()
         for connection in self._alive():
             connection.send(Shutdown())
-        deadline = time.monotonic() + STOP_S
         try:
-            while any(connection.pid for connection in self._alive()) and time.monotonic() < deadline:  # noqa: ASYNC110
-                await asyncio.sleep(0.005)
+            await until_true(lambda: not any(connection.pid for connection in self._alive()), STOP_S, 0.005)
         finally:
             for connection in self._alive():
                 connection.kill(connection.error)
@@ -341,13 +339,13 @@ async def _ask(connection: WorkerConnection, method: str, arguments: Sequence[An
 
 async def _is_gone(connection: WorkerConnection) -> bool:
     """Whether a killed process disappears within ``GONE_S``."""
-    deadline = time.monotonic() + GONE_S
-    while time.monotonic() < deadline:
+
+    def is_gone() -> bool:
         with contextlib.suppress(PermissionError):  # a process of another user has this pid now
             try:
                 os.kill(connection.pid, 0)
             except ProcessLookupError:
-                if connection.is_lost:
-                    return True
-        await asyncio.sleep(0.005)
-    return False
+                return connection.is_lost
+        return False
+
+    return await until_true(is_gone, GONE_S, 0.005)

@@ -17,6 +17,7 @@ import msgspec
 
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import until
 
 LEASE_S: Final = 15
 RENEW_S: Final = 3.0
@@ -102,16 +103,19 @@ class Lease:
         await self.node.start_job(self.job)
         self._began = self._renewed = time.monotonic()
         self._renewing = asyncio.create_task(self._keep(), name=f"lease on {self.node.name}")
-        while self.job.controls != "nothing":
+        if self.job.controls == "nothing":
+            return
+
+        async def applied() -> CommandResult | None:
             output = await self.node.job_output(self.job.name)
-            if found := re.search(rf"^{_APPLIED} (\d+)$", output, re.MULTILINE):
-                result = CommandResult(int(found[1]), output[: found.start()], "")
-                if not result.status:
-                    return
-                raise EnvironmentFailure(f"{self.job.name} fails on {self.node.name}: {result.complaint}")
-            if self.lapse or time.monotonic() > self._began + APPLY_S:
-                raise EnvironmentFailure(f"{self.job.name} has not taken effect on {self.node.name}")
-            await asyncio.sleep(0.1)
+            found = re.search(rf"^{_APPLIED} (\d+)$", output, re.MULTILINE)
+            return CommandResult(int(found[1]), output[: found.start()], "") if found else None
+
+        result = await until(applied, lambda found: found is not None or self.lapse, APPLY_S, 0.1)
+        if result is None:
+            raise EnvironmentFailure(f"{self.job.name} has not taken effect on {self.node.name}")
+        if result.status:
+            raise EnvironmentFailure(f"{self.job.name} fails on {self.node.name}: {result.complaint}")
 
     @property
     def lapse(self) -> str:

@@ -6,10 +6,8 @@ drop packets where these arrive. Nodes that share an address cannot be told apar
 
 from __future__ import annotations
 
-import asyncio
 import re
 import shlex
-import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -19,7 +17,7 @@ from quorumquake.cluster.hosts.inventory.node import InventoryHost
 from quorumquake.cluster.linux.links import Link, probe_links
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
-from quorumquake.harness.system.aio import all_of
+from quorumquake.harness.system.aio import all_of, until
 
 CHAIN: Final = "QUORUMQUAKE-LEASE"
 CUT_S: Final = 1.0  # for a connection over a link that should be cut
@@ -94,12 +92,12 @@ class PortNetworks:
             rules[node] = [f"-p tcp --dport {port} {drop}" for port in self._ports_at(node)]
             rules[node] += [f"-s {h.address} -p tcp --sport {port} {drop}" for h in peers for port in h.entry.ports]
         await self._begin(rules)
-        deadline = time.monotonic() + LOSS_S
-        while True:
-            lost = {node: sum(counted.values()) for node, counted in (await self._counters(set(rules))).items()}
-            if all(lost.values()) or time.monotonic() > deadline:
-                return Evidence(all(lost.values()), {"lost": sum(lost.values())})
-            await asyncio.sleep(0.3)
+
+        async def count_lost() -> list[int]:
+            return [sum(counted.values()) for counted in (await self._counters(set(rules))).values()]
+
+        lost = await until(count_lost, all, LOSS_S, 0.3)
+        return Evidence(all(lost), {"lost": sum(lost)})
 
     def _first_at(self, node: str) -> str:
         """Return the first node with the same address as ``node``. It represents all nodes at that address."""

@@ -23,7 +23,7 @@ from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
-from quorumquake.harness.system.aio import all_of
+from quorumquake.harness.system.aio import all_of, until
 
 VERIFY_S: Final = 30.0  # for the command ``verify`` to succeed
 
@@ -91,9 +91,8 @@ class InventoryServers(Servers):
             await self._leases[name].begin()
         else:
             await self.run_own(name, "start")
-        deadline = min(time.monotonic() + VERIFY_S, began + APPLY_S)
-        while (result := await self._run(fault.on, fault.verify)).status and time.monotonic() < deadline:  # noqa: ASYNC110
-            await asyncio.sleep(0.5)
+        limit_s = min(VERIFY_S, began + APPLY_S - time.monotonic())
+        result = await until(lambda: self._run(fault.on, fault.verify), lambda last: not last.status, limit_s, 0.5)
         return Evidence(not result.status, {"verify_exit_code": result.status})
 
     async def _stop_own(self, name: str) -> Evidence:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import itertools
 import shlex
-import time
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
@@ -16,6 +15,7 @@ from quorumquake.cluster.hosts.inventory.lease import JobExists, LeasedJob
 from quorumquake.cluster.hosts.pods.api import Namespace, Pod
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import until
 
 NAME: Final = "quorumquake"  # of our containers, and of our service account
 START_S: Final = 300.0  # for a container, whose node may have to pull the image
@@ -149,14 +149,18 @@ def own_containers(pod: Pod) -> list[str]:
 
 async def wait_until_started(space: Namespace, container: str, **selectors: str) -> None:
     """Wait until a container of the selected pod runs; raise an EnvironmentFailure if it does not."""
-    deadline = time.monotonic() + START_S
-    while True:
+    failure = f"the container {container} does not start"
+
+    async def runs() -> bool:
         pods = [Pod(each, container) for each in await space.find("pods", **selectors)]
         if pods and "running" in pods[0].status["state"]:
-            return
+            return True
         reason = pods[0].why_stuck(container) if pods else "its pod is gone"
         if not reason and "terminated" in pods[0].status["state"]:
             reason = "it has ended at once: check --image"
-        if reason or time.monotonic() > deadline:
-            raise EnvironmentFailure(f"the container {container} does not start: {reason or f'not in {START_S:g} s'}")
-        await asyncio.sleep(0.3)
+        if reason:
+            raise EnvironmentFailure(f"{failure}: {reason}")
+        return False
+
+    if not await until(runs, bool, START_S, 0.3):
+        raise EnvironmentFailure(f"{failure}: not in {START_S:g} s")

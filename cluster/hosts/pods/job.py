@@ -16,6 +16,7 @@ from typing import Any, Final
 from quorumquake.cluster.hosts.pods.api import Namespace, Pod, Refusal
 from quorumquake.cluster.hosts.pods.helpers import NAME, START_S
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import until
 
 # The variables of its program.
 ORDER: Final = "QUORUMQUAKE_ORDER"
@@ -168,12 +169,10 @@ class RunJob:
     async def delete(self) -> None:
         """Delete the Job and its helpers, if this object created the Job, and wait until it is gone."""
         options = {"propagationPolicy": "Foreground", "preconditions": {"uid": self._uid}}
-        deadline = time.monotonic() + 60
         with contextlib.suppress(EnvironmentFailure):  # it is gone, or goes by itself
             if self._uid:
                 await self.space.call("DELETE", f"jobs/{self.name}", options)
-                while time.monotonic() < deadline and await self.space.call("GET", f"jobs/{self.name}"):  # noqa: ASYNC110
-                    await asyncio.sleep(0.3)
+                await until(lambda: self.space.call("GET", f"jobs/{self.name}"), lambda job: not job, 60, 0.3)
 
 
 def rights_of_job(needs: Collection[str]) -> dict[Right, str]:

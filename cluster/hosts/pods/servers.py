@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.hosts.host import STOP_S, ServerProfile
+from quorumquake.cluster.hosts.host import STOP_S, ServerProfile, ServerState
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.network import remove_rules
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, Inventory
@@ -20,6 +20,7 @@ from quorumquake.cluster.hosts.pods.host import PodHost
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 from quorumquake.harness.history.server_exits import KILLED
+from quorumquake.harness.system.aio import until
 
 WAIT_S: Final = 50.0  # the nemesis waits for 60, and then asks again
 _PAUSE_S: Final = 0.25
@@ -66,16 +67,18 @@ class PodServers(InventoryServers):
         await self._profile.before_order(node, "kill" if grace_s != STOP_S else "stop")
         self._stops.begin(node)
         await server.alone(host.kill if grace_s is None else lambda: host.delete(grace_s))
-        while time.monotonic() < deadline:
-            state = await server.state()
-            if state.status == "dead" or host.pod.status.get("containerID") != before.status["containerID"]:
-                self._stops.end(node)
-                measured: dict[str, Any] = {"container": before.status["containerID"], "deleted": grace_s is not None}
-                if state.status == "dead" and state.exit_code >= 0:
-                    measured |= {"exit_code": state.exit_code, "graceful": state.exit_code != KILLED}
-                return Evidence(verified=True, measured=measured)
-            await asyncio.sleep(_PAUSE_S)
-        return Evidence(verified=False, measured={"container": "it still runs"})
+
+        def has_ended(state: ServerState) -> bool:
+            return state.status == "dead" or host.pod.status.get("containerID") != before.status["containerID"]
+
+        state = await until(server.state, has_ended, deadline - time.monotonic(), _PAUSE_S)
+        if not has_ended(state):
+            return Evidence(verified=False, measured={"container": "it still runs"})
+        self._stops.end(node)
+        measured: dict[str, Any] = {"container": before.status["containerID"], "deleted": grace_s is not None}
+        if state.status == "dead" and state.exit_code >= 0:
+            measured |= {"exit_code": state.exit_code, "graceful": state.exit_code != KILLED}
+        return Evidence(verified=True, measured=measured)
 
     async def start(self, node: str) -> Evidence:
         """Wait until Kubernetes has restarted the server; the evidence is verified once it accepts connections.

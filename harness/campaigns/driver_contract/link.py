@@ -17,6 +17,7 @@ from quorumquake.cluster.tikv.clients.driver.process import GRACE_MS
 from quorumquake.cluster.tikv.clients.driver.protocol import MAX_FRAME
 from quorumquake.harness.campaigns.driver_contract.messages import ContractError, Message, check_format, notation
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import until_true
 from quorumquake.harness.system.children import Frames, frame
 
 GRACE_S: Final = GRACE_MS / 1000
@@ -103,12 +104,7 @@ class DriverLink:
         return list(self._group.last_lines())
 
     async def _exits_within(self, seconds: float) -> bool:
-        deadline_s = time.monotonic() + seconds
-        while not self._group.has_exited():
-            if time.monotonic() > deadline_s:
-                return False
-            await asyncio.sleep(0.01)
-        return True
+        return await until_true(self._group.has_exited, seconds, 0.01)
 
     async def _how_ended(self) -> str:
         if not await self._exits_within(GRACE_S):

@@ -16,7 +16,7 @@ from quorumquake.checkers.requests.judge import OTHER_BUILD, broken_promise, vio
 from quorumquake.checkers.store.programs import CRASH
 from quorumquake.cluster.api import Cluster, OnStep, ignore_step
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials
 from quorumquake.harness.campaigns.fuzz.lockstep import Lockstep, servers_of
 from quorumquake.harness.campaigns.fuzz.request_search import RequestSearch
@@ -70,7 +70,7 @@ class _StillCluster(WatchedCluster):
         try:
             for name in _STILL_PD:
                 await api.change_setting(name, 0)
-            await until(api.moving_regions, lambda moving: not moving, _LAST_MOVES_S)
+            await until_pd(api.moving_regions, lambda moving: not moving, _LAST_MOVES_S)
         except PdError as error:
             raise EnvironmentFailure(f"cannot stop the schedulers of PD: {error}") from None
         finally:

@@ -18,6 +18,7 @@ from quorumquake.harness.features.backups.ingests import AFTER_TAG, Ingests
 from quorumquake.harness.features.backups.log_task import LogTask
 from quorumquake.harness.features.backups.open_commits import OpenCommits
 from quorumquake.harness.features.backups.restores import RESTORED, Restores
+from quorumquake.harness.system.aio import retry
 from quorumquake.nemesis.churn import attempt
 
 T = TypeVar("T")
@@ -154,15 +155,10 @@ class Coordinator:
 
 
 async def _insist(step: Callable[[], Awaitable[T]], purpose: str) -> T:
-    now = asyncio.get_running_loop().time
-    deadline_s = now() + _RETRY_S
-    while True:
-        try:
-            return await step()
-        except CallFailed as error:
-            if now() >= deadline_s or isinstance(error, Unsupported):
-                raise _GaveUp(f"the coordinator of the backups could not {purpose} ({error})") from None
-        await asyncio.sleep(_TICK_S)
+    try:
+        return await retry(step, CallFailed, _RETRY_S, _TICK_S, lambda error: isinstance(error, Unsupported))
+    except CallFailed as error:
+        raise _GaveUp(f"the coordinator of the backups could not {purpose} ({error})") from None
 
 
 def _sentence_of(error: Exception) -> str:

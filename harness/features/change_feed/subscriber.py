@@ -16,6 +16,7 @@ from quorumquake.harness.core.time import Clock
 from quorumquake.harness.features.change_feed.connection import FeedConnection, FeedStuck, now_s
 from quorumquake.harness.features.change_feed.follower import SILENT, Follower
 from quorumquake.harness.features.change_feed.service_safe_point import ServiceSafePoint
+from quorumquake.harness.system.aio import retry
 
 T = TypeVar("T")
 
@@ -232,14 +233,10 @@ async def _repeat(duty: Callable[[], Awaitable[object]], pause_s: float) -> None
 
 
 async def _retry(call: Callable[[], Awaitable[T]], purpose: str) -> T:
-    deadline_s = now_s() + RETRY_S
-    while True:
-        try:
-            return await call()
-        except StoreError as error:
-            if now_s() >= deadline_s:
-                raise FeedStuck(f"the subscriber could not {purpose} ({str(error) or error.word})") from None
-        await asyncio.sleep(TICK_S)
+    try:
+        return await retry(call, StoreError, RETRY_S, TICK_S)
+    except StoreError as error:
+        raise FeedStuck(f"the subscriber could not {purpose} ({str(error) or error.word})") from None
 
 
 def _shown(key: bytes) -> str:

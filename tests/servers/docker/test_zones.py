@@ -6,7 +6,7 @@ import json
 import time
 from pathlib import Path
 
-from quorumquake.cluster.tikv.pd_api import until
+from quorumquake.cluster.tikv.pd_api import until_pd
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.core.errors import UsageError
 from tests.cluster.linux.namespaces import delay_processes, require
@@ -48,7 +48,7 @@ async def look(cluster):
     """Return the label of each store, and the networks of the nodes."""
     try:
         await cluster.find_networks()
-        stores = await until(cluster.api.stores, bool, 120)
+        stores = await until_pd(cluster.api.stores, bool, 120)
         labels = {cluster.servers.name_at(store.address): store.zone for store in stores}
         return labels, [host.network for host in cluster.hosts.values()]
     finally:
