@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal
+from typing import Literal
 
 import msgspec
 
 State = Literal["ok", "missing", "wrong"]
-KNOWN_BUGS: Final = "known bugs"  # the subject of a line that only informs; its state is ``ok``
 
 
 class Diagnosis(msgspec.Struct, frozen=True):
@@ -22,3 +21,7 @@ class Diagnosis(msgspec.Struct, frozen=True):
     subject: str
     state: State
     text: str
+
+
+class Note(Diagnosis, frozen=True):
+    """A line that only informs. Its state is ``ok``."""

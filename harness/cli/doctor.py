@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from quorumquake.cluster.sql.connection import DRIVERS
-from quorumquake.harness.cli.diagnosis import KNOWN_BUGS, Diagnosis
+from quorumquake.harness.cli.diagnosis import Diagnosis, Note
 from quorumquake.harness.cli.doctor_clients import CLIENTS
 from quorumquake.harness.config.option_table import PD
 from quorumquake.harness.config.options import ACCESS, SERVERS
@@ -64,7 +64,7 @@ def doctor(typed: dict[str, Any]) -> ExitCode:
         findings = [finding for finding in findings if not finding.subject.startswith(_MECHANISM_PREFIX)]
         width = max(len(finding.subject) for finding in findings)
         for finding in findings:
-            mark = "WRONG" if finding.state == "wrong" else "note" if finding.subject == KNOWN_BUGS else finding.state
+            mark = "WRONG" if finding.state == "wrong" else "note" if isinstance(finding, Note) else finding.state
             show(f"{mark:<7}  {finding.subject:<{width}}  {finding.text}")
     return ExitCode.ENVIRONMENT if any(finding.state == "wrong" for finding in findings) else ExitCode.VALID
 
@@ -155,14 +155,12 @@ def _release(typed: Mapping[str, Any]) -> Iterator[Diagnosis]:
     from quorumquake.harness.cli.doctor_release import bugs_of_images  # noqa: PLC0415
 
     if "cluster" not in typed:
-        yield bugs_of_images(
-            {"TiKV": ":".join(_image_of("kv-image", typed)), "PD": ":".join(_image_of("pd-image", typed))}
-        )
+        yield bugs_of_images({"TiKV": _image_of("kv-image", typed), "PD": _image_of("pd-image", typed)})
 
 
-def _image_of(option: str, typed: Mapping[str, Any]) -> tuple[str, str]:
-    """Return the name and the tag of the image that a run would take for ``pd-image`` or ``kv-image``."""
-    return typed.get(option, SERVERS[option].default), typed.get("version", SERVERS["version"].default)
+def _image_of(option: str, typed: Mapping[str, Any]) -> str:
+    """Return the image, with its tag, that a run would take for ``pd-image`` or ``kv-image``."""
+    return ":".join(typed.get(each, SERVERS[each].default) for each in (option, "version"))
 
 
 def _images(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Iterator[Diagnosis]:
@@ -171,8 +169,8 @@ def _images(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Iter
 
     pull = "a run will pull it; without a registry, add it with `docker load`"
     needed = [
-        ("image of PD", ":".join(_image_of("pd-image", typed)), pull),
-        ("image of TiKV", ":".join(_image_of("kv-image", typed)), pull),
+        ("image of PD", _image_of("pd-image", typed), pull),
+        ("image of TiKV", _image_of("kv-image", typed), pull),
     ]
     helper = images.helper_image()
     if os.environ.get(images.VARIABLE):
@@ -220,8 +218,7 @@ def _docker_memory(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) 
     from quorumquake.cluster.tikv.layout import PROGRAMS  # noqa: PLC0415
 
     subject = "docker's memory"
-    name, tag = _image_of("kv-image", typed)
-    image = f"{name}:{tag}"
+    image = _image_of("kv-image", typed)
     unknown = ""
     try:
         room = free_memory.FreeMemory(engine, shares_machine=is_local).at_least()
@@ -231,7 +228,7 @@ def _docker_memory(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) 
         size = debug_images.inflated_size(engine, image, PROGRAMS["tikv"])
         source = f"the debug information of {image}"
     except EnvironmentFailure:
-        size = _PUBLISHED_DEBUG_INFO if name == SERVERS["kv-image"].default else 0
+        size = _PUBLISHED_DEBUG_INFO if typed.get("kv-image") in (None, SERVERS["kv-image"].default) else 0
         source = "the usual debug information of a published image"
         unknown = f", and more if {image} has debug information; it is not here, or cannot be read"
     least = memory_plan.MemoryNeed(SERVERS["pd"].default, 0).with_more_stores(_DEEP_STORES)

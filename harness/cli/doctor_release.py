@@ -12,31 +12,34 @@ from quorumquake.cluster.hosts.docker.images import architecture_of, run_once
 from quorumquake.cluster.hosts.docker.objects import new_name
 from quorumquake.cluster.tikv.layout import PROGRAMS
 from quorumquake.cluster.tikv.versions import ProgramVersion
-from quorumquake.harness.cli.diagnosis import KNOWN_BUGS, Diagnosis
+from quorumquake.harness.cli.diagnosis import Diagnosis, Note
 from quorumquake.harness.config.image_names import split_image
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.release_bugs import Build, Server
 from quorumquake.harness.core.shipped import numbers_of
-from quorumquake.reports.release_bugs import build_in, described_builds, named_bugs_line
+from quorumquake.reports.release_bugs import KNOWN_BUGS, build_in, described_builds, named_bugs_line
 
 
 def bugs_of_cluster(facts: Mapping[str, Any]) -> Iterator[Diagnosis]:
     """Yield the line on a cluster, unless PD has not said its version."""
     if builds := described_builds(facts):
-        yield Diagnosis(KNOWN_BUGS, "ok", named_bugs_line(builds))
+        yield Note(KNOWN_BUGS, "ok", named_bugs_line(builds))
 
 
 def bugs_of_images(images: Mapping[Server, str]) -> Diagnosis:
     """Return the line on these images. One that the engine lacks, or cannot run, counts by its tag."""
-    return Diagnosis(KNOWN_BUGS, "ok", named_bugs_line([_build_in(*each) for each in images.items()]))
-
-
-def _build_in(component: Server, image: str) -> Build:
-    reported = ProgramVersion()
+    reported = dict.fromkeys(images, ProgramVersion())
     with contextlib.suppress(EnvironmentFailure), contextlib.closing(Engine()) as engine:
-        if architecture_of(engine, image) is not None:
-            command = [PROGRAMS[component.lower()], "-V"]
-            reported = ProgramVersion.parse(asyncio.run(run_once(engine, new_name(), image, command)))
+        for component, image in images.items():
+            with contextlib.suppress(EnvironmentFailure):
+                if architecture_of(engine, image) is not None:
+                    command = [PROGRAMS[component.lower()], "-V"]
+                    output = asyncio.run(run_once(engine, new_name(), image, command))
+                    reported[component] = ProgramVersion.parse(output)
+    return Note(KNOWN_BUGS, "ok", named_bugs_line([_build_in(each, images[each], reported[each]) for each in images]))
+
+
+def _build_in(component: Server, image: str, reported: ProgramVersion) -> Build:
     tag = split_image(image)[1]
     version = reported.release or (tag if numbers_of(tag) else "")
     return build_in(component, version, [reported.commit] if reported.commit else [], image)
