@@ -1,7 +1,11 @@
 """Faults at the failpoints of TiKV. They are not part of ``all``: the published images have no failpoints.
 
 A sleep is what a scheduler may do to any thread, and a panic is a kill at an exact place. ``return`` skips code, so it
-is allowed only where TiKV does the same work later. docs/reference/failpoints.md says how to review another point.
+is allowed only where TiKV does the same work later.
+
+Before you add a point, read its place in TiKV. Leave out points that run for each key of a scan or compaction, or where
+a panic forbids the next start. Add the point to docs/reference/failpoints.md, and with its first release to
+``cluster/tikv/releases.py``.
 """
 
 from __future__ import annotations

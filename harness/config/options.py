@@ -90,6 +90,7 @@ class DockerOptions:
     )
     pd_image: str = docker_option("pingcap/pd", image_name("pd-image"), "Image of PD, without a tag.")
     kv_image: str = docker_option("pingcap/tikv", image_name("kv-image"), "Image of TiKV, without a tag.")
+    # The default stays, because existing gates rely on it.
     version: str = docker_option(
         "v8.5.4", image_tag("version"), "Release in Docker: the tag of the images of PD and TiKV."
     )
