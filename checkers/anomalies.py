@@ -41,12 +41,14 @@ class Description(NamedTuple):
         heading: its name in words.
         sentence: what happened.
         breaks: the weakest consistency model that it rules out; None if there is none, or not always the same.
+        fails_with: for a finding that is only reported by default, the option whose value ``fail`` changes that.
     """
 
     checkers: str
     heading: str
     sentence: str
     breaks: str | None = None
+    fails_with: str = ""
 
 
 _TXNS: Final = "strict-serializability, list-append, rw-register"
@@ -327,7 +329,8 @@ _OF_PROGRAMS: Final = {
     "wrong-retry": Description("fuzz", "Wrong answer to a repeated request",
         "The answer to a request was lost, and its repetition got one that the first could not have got."),
     "lost-lock": Description("fuzz", "Broken rule: lost lock",
-        "A pessimistic lock vanished without a request, an expiry, a restart, or a change of its leader or region."),
+        "A pessimistic lock vanished without a request, an expiry, a restart, or a change of its leader or region.",
+        fails_with="broken-rules"),
     "stuck-call": Description("fuzz", "Call that does not return",
         "A call repeatedly stayed open, although it had no live transaction or lock to wait for."),
     "wrong-record": Description("fuzz", "Wrong commit record",
@@ -349,7 +352,8 @@ _OF_PROGRAMS: Final = {
     "wrong-raw-answer": Description("fuzz", "Wrong answer of RawKV",
         "A raw call of the only client did not return what that client had written."),
     "change": Description("fuzz", "Change between two builds",
-        "Two builds repeatedly gave different answers to the same requests, and both kept the promises."),
+        "Two builds repeatedly gave different answers to the same requests, and both kept the promises.",
+        fails_with="changes"),
 }  # fmt: skip
 _OF_DRIVERS: Final = {
     "driver-failure": Description("client-library", "Driver failed",
@@ -371,17 +375,23 @@ _OF_CLUSTER: Final = {
     "unreadable-data": Description("servers", "Server cannot start from its data",
         "After a fault of its disk was healed, a server gave up each start because of its own files."),
     "broken-rule": Description("rules", "Broken rule",
-        "The messages between the stores break a rule of Raft or of transactions, whether or not a client saw harm."),
+        "The messages between the stores break a rule of Raft or of transactions, whether or not a client saw harm.",
+        fails_with="broken-rules"),
     "leaked-snapshots": Description("leaks", "Leaked snapshots of RocksDB",
-        "An idle store keeps a snapshot of its engine, so compactions cannot drop old data."),
+        "An idle store keeps a snapshot of its engine, so compactions cannot drop old data.",
+        fails_with="leaks"),
     "leaked-requests": Description("leaks", "Leaked requests",
-        "An idle store keeps commands in its scheduler, or requests that wait for a lock."),
+        "An idle store keeps commands in its scheduler, or requests that wait for a lock.",
+        fails_with="leaks"),
     "leaked-subscriptions": Description("leaks", "Leaked subscriptions",
-        "After all subscribers have ended, a store keeps connections, regions or buffers of the change feed."),
+        "After all subscribers have ended, a store keeps connections, regions or buffers of the change feed.",
+        fails_with="leaks"),
     "leaked-files": Description("leaks", "Leaked files",
-        "An idle store keeps files of Raft snapshots or of imports that nothing can use any more."),
+        "An idle store keeps files of Raft snapshots or of imports that nothing can use any more.",
+        fails_with="leaks"),
     "leaked-replicas": Description("leaks", "Leaked replicas",
-        "An idle store keeps a replica that its region has removed, or the data of a destroyed one."),
+        "An idle store keeps a replica that its region has removed, or the data of a destroyed one.",
+        fails_with="leaks"),
     "upgrade-failed": Description("upgrade", "Upgrade failed",
         "A node panics whenever it starts with the new release."),
     "slow-recovery": Description("recovery", "Slow recovery", "The cluster needed too long after the last fault."),
@@ -439,6 +449,11 @@ def rules_out(anomaly: str) -> list[str]:
     """Return the models that an anomaly rules out, the weakest first; there may be none."""
     model = ANOMALIES[anomaly].breaks if anomaly in ANOMALIES else None
     return stronger(model) if model else []
+
+
+def failing_option(anomaly: str) -> str:
+    """Return the option that makes an advisory finding fail a run; empty for all other anomalies."""
+    return ANOMALIES[anomaly].fails_with if anomaly in ANOMALIES else ""
 
 
 def rank(anomaly: str) -> int:

@@ -13,18 +13,18 @@ from typing import Final, Literal, NamedTuple
 
 from quorumquake.harness.core.leaks import (
     HOLDINGS,
-    MEASURES,
     NO_GAUGE,
     REPLICAS,
     SNAPSHOTS,
     Entry,
     Idle,
+    Leaks,
     Reading,
-    Usage,
 )
 from quorumquake.harness.core.text import duration, length, listed, printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.harness.core.verdict import Anomaly, Leaks
+from quorumquake.harness.core.usage import MEASURES, Usage
+from quorumquake.harness.core.verdict import Anomaly
 
 FEWEST_READINGS: Final = 5
 NOT_IDLE: Final = "the run did not end with a settled cluster"

@@ -33,7 +33,7 @@ def junit(outcomes: Mapping[str, RunOutcome]) -> bytes:
     """Return the outcomes in the XML format of JUnit, which most CI systems read.
 
     Each entry of ``--known`` is a skipped test, because CI systems list those: so a known bug is not forgotten.
-    Each broken rule that is only reported is a skipped test, too.
+    Each finding that is only reported is a skipped test, too.
     """
     suite = ET.Element("testsuite", name="quorumquake", tests=str(len(outcomes)))
     for name, outcome in outcomes.items():

@@ -12,10 +12,10 @@ import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import link_label
-from quorumquake.harness.core.leaks import MEASURES
 from quorumquake.harness.core.release_bugs import KnownBug
 from quorumquake.harness.core.text import count, duration, listed
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.usage import MEASURES, amount
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.outcomes.change import Change, percent, rounded
 from quorumquake.harness.outcomes.comparison import (
@@ -30,7 +30,6 @@ from quorumquake.harness.outcomes.comparison import (
 )
 from quorumquake.harness.outcomes.lockstep import LockstepFinding, LockstepSearches
 from quorumquake.reports.html import render_page
-from quorumquake.reports.leaks import amount
 from quorumquake.reports.many_runs import runs_headline
 from quorumquake.reports.release_bugs import KNOWN_BUGS, bug_rows, method_words
 from quorumquake.reports.text_page import Page
@@ -110,16 +109,16 @@ def _add_changed_bugs(text: Page, comparison: Comparison) -> None:
 
 
 def _usage_rows(comparison: Comparison) -> list[tuple[str, ...]]:
-    """Return the median of the runs' peaks for each measure, and how many runs had each leak that is only reported."""
+    """Return the median of the runs' peaks for each measure, and how many runs had each advisory finding."""
     sides = comparison.sides.values()
     rows = []
     for measure, words in MEASURES.items():
         peaks = [[run.peaks[measure] for run in side.runs if measure in run.peaks] for side in sides]
         if any(peaks):
             rows.append((f"peak of {words}", *(amount(measure, median(each)) if each else "-" for each in peaks)))
-    leaks = sorted({name for side in sides for run in side.runs for name in run.leaks})
+    reported = sorted({name for side in sides for run in side.runs for name in run.reported})
     return rows + [
-        (name, *(count(sum(name in run.leaks for run in side.runs), "run") for side in sides)) for name in leaks
+        (name, *(count(sum(name in run.reported for run in side.runs), "run") for side in sides)) for name in reported
     ]
 
 

@@ -35,6 +35,7 @@ from quorumquake.harness.outcomes.known import entries_of
 from quorumquake.harness.system.parallel import compute_both
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.reports import fault_wording, model_table, wording
+from quorumquake.reports.advisory import title_of
 from quorumquake.reports.bug_links import with_bug_links
 from quorumquake.reports.explorer.embed import build_explorer
 from quorumquake.reports.explorer.payload import PARALLEL_ENTRIES
@@ -283,6 +284,7 @@ def _environment() -> jinja2.Environment:
         lstrip_blocks=True,
         finalize=lambda value: value if isinstance(value, Markup | jinja2.Undefined) else printable(value, _TEXT),
     )
+    environment.filters["advisory_title"] = title_of
     environment.filters["brief"] = lambda value: printable(value, BRIEF)
     environment.filters["with_bug_links"] = lambda text, results: with_bug_links(printable(text, _TEXT), results)
     environment.globals.update(

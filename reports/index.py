@@ -30,10 +30,9 @@ from quorumquake.harness.history.run_folder import (
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.reports import wording
+from quorumquake.reports.advisory import reported_words, title_of
 from quorumquake.reports.explorer.embed import inline_script
 from quorumquake.reports.html import render_page
-from quorumquake.reports.leaks import leak_words
-from quorumquake.reports.rules import reported_words
 from quorumquake.reports.run_facts import DATE, merged_facts, run_facts
 from quorumquake.reports.run_warnings import warnings_of
 
@@ -56,7 +55,7 @@ class IndexedRun(msgspec.Struct):
         about: its seed, its faults and so on.
         anomalies: how many it has of each name.
         advice: the command that writes its report, if that is missing.
-        findings: the first sentence for each class of its incidents, and for each rule that is only reported.
+        findings: the first sentence for each class of its incidents, and for each finding that is only reported.
         facts: see ``run_facts``.
     """
 
@@ -123,11 +122,10 @@ def _read_run(folder: RunFolder, base: Path) -> IndexedRun:
     run.verdict = verdict_of(results.exit_code) if results.stage == "judged" else "unfinished"
     run.findings = _findings(results)
     run.sentence = next(iter(run.findings.values()), "") or _outcome(results)
-    run.sentence += reported_words(results) + leak_words(results) + _warnings(results)
+    run.sentence += reported_words(results) + _warnings(results)
     for each in results.only_reported():
         sentence = upper_first(printable(each.explanation.removeprefix(f"{each.name}: "), _TEXT))
-        title = f"Broken rule {printable(each.rule, _NAME)}" if each.rule else printable(each.name, _NAME)
-        run.findings[f"{title}, only reported"] = sentence
+        run.findings[f"{upper_first(title_of(each))}, only reported"] = sentence
     run.anomalies = wording.anomaly_counts(results.counts())
     run.advice = "" if run.link else shlex.join(["quorumquake", "report", str(folder.path)])
     return run

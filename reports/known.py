@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from quorumquake.checkers.anomalies import ANOMALIES, failing_option
 from quorumquake.harness.config.toml_file import toml_string
 from quorumquake.harness.core.finding import CRASHES
-from quorumquake.harness.core.leaks import LEAKED
-from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import listed, printable
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Results
 from quorumquake.harness.outcomes.known import LONGEST_EXAMPLE
@@ -52,7 +51,8 @@ def draft_entry(name: str, text: str, *, finds_all: bool = True) -> str:
         'link = ""   # the bug report',
         'until = ""  # the last day on which you accept it, such as 2027-03-31',
     ]
-    if name == BROKEN_RULE or name.startswith(LEAKED) or (name not in CRASHES and "*" in text):
+    is_advisory_of_run = failing_option(name) and ANOMALIES[name].checkers != "fuzz"
+    if is_advisory_of_run or (name not in CRASHES and "*" in text):
         lines.insert(0, "# This text describes only a symptom, so the entry also accepts other bugs with that symptom.")
     if not finds_all:
         lines.insert(0, "# This anomaly may hide others, so a run with it becomes unknown, not valid.")

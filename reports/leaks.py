@@ -1,39 +1,79 @@
-"""Words on leaks, for all reports."""
+"""The report's section on the stores' resources: what they have given back, and what they used over time."""
 
 from __future__ import annotations
 
-from quorumquake.harness.core.leaks import HOLDINGS, IN_BYTES, LEAKED
-from quorumquake.harness.core.text import count, listed, printable, size, upper_first
-from quorumquake.harness.core.verdict import Anomaly, Leaks, Results
+import contextlib
+import itertools
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, Final
+
+from markupsafe import Markup
+
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.leaks import HOLDINGS, read_usage
+from quorumquake.harness.core.text import listed, printable, upper_first
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.usage import IN_BYTES, MEASURES, Usage
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.reports import plots
+from quorumquake.reports.advisory import finding_sentence
+
+_STYLES: Final = [
+    (colour, dashes) for dashes in ("-", "--", ":") for colour in (plots.OKAY, plots.FAILED, plots.UNSURE, plots.INK)
+]
+_POINTS: Final = 400  # of a curve
+_TEMPLATE: Final = """
+{% for each in found %}<p><b>Leak.</b> {{ each }}</p>{% endfor %}
+{% if rows %}
+{{ parts.table(["an idle store must not keep", "stores that gave it back", "stores not judged"], rows) }}
+{% endif %}
+{% if figure %}<div class="scroll">{{ figure(seen.causes) }}</div>
+<p class="caption">These curves decide no verdict: caches grow, and a restart resets all but the disk. A store is not
+measured while it is down, and no disk while any has a fault.</p>{% endif %}
+"""
 
 
-def reported_leaks(results: Results) -> list[Anomaly]:
-    """Return the leaks that neither fail the run nor are accepted."""
-    return [each for each in results.only_reported() if each.name.startswith(LEAKED)]
+def leak_sections(results: Results, folder: RunFolder) -> list[Section]:
+    """Return the section, if the run has measured its stores."""
+    if not (leaks := results.leaks):
+        return []
+    samples: list[Usage] = []
+    with contextlib.suppress(UsageError):  # the check has warned of it
+        samples = [each for each in read_usage(folder) if isinstance(each, Usage)]
+    rows = [
+        (holding.noun, listed(leaks.released.get(name, ["none"])), leaks.not_judged.get(name, "none"))
+        for name, holding in HOLDINGS.items()
+    ]
+    values = {
+        "found": list(map(finding_sentence, leaks.found)),
+        "rows": rows if leaks.released or leaks.found else [],
+        "figure": partial(_figure, samples) if samples else None,
+    }
+    gist = f"{upper_first(leaks.advisory().totals)}."
+    return [Section("leaks", "Leaks and resources", gist, _TEMPLATE, values, is_open=bool(leaks.found))]
 
 
-def leak_words(results: Results) -> str:
-    """Return a space and a sentence on the leaks that do not count for the verdict; empty if there are none."""
-    names = list(dict.fromkeys(printable(each.name, 40) for each in reported_leaks(results)))
-    return f" The stores have {listed(names)}; that fails a run only with --leaks fail." if names else ""
+def _figure(samples: Sequence[Usage], faults: Sequence[InjectedFault]) -> Markup:
+    measures = [name for name in MEASURES if any(getattr(each, name) is not None for each in samples)]
+    nodes = sorted({each.node for each in samples})
 
+    def draw(*axes: Any) -> None:
+        for measure, curves in zip(measures, axes, strict=True):
+            unit = 1e6 if measure in IN_BYTES else 1
+            for node, (colour, dashes) in zip(nodes, itertools.cycle(_STYLES)):
+                own = [each for each in samples if each.node == node and getattr(each, measure) is not None]
+                own = own[:: 1 + len(own) // _POINTS]
+                times, amounts = [each.time / SECOND for each in own], [getattr(each, measure) / unit for each in own]
+                curves.plot(times, amounts, dashes, color=colour, linewidth=1.2, label=printable(node, 20))
+            curves.set_title(f"{MEASURES[measure]}{', in MB' if measure in IN_BYTES else ''}")
+            curves.set_ylim(bottom=0)
+        plots.add_legend(axes[0])
+        plots.share_time(axes, faults, max(each.time for each in samples), shade=axes)
 
-def leak_sentence(leak: Anomaly) -> str:
-    """Return the explanation of a leak without its name, and the known bug that it resembles."""
-    known = f" It {printable(leak.recognised.brief, 200)}." if leak.recognised else ""
-    return upper_first(printable(leak.explanation.removeprefix(f"{leak.name}: "), 2000)) + known
-
-
-def leak_totals(leaks: Leaks) -> str:
-    """Return a phrase such as ``no leak; 8 of 10 kinds judged``."""
-    if not leaks.released and not leaks.found:
-        return f"no leak was judged: {printable(next(iter(leaks.not_judged.values()), ''), 200)}"
-    judged = sum(name in leaks.released or name not in leaks.not_judged for name in HOLDINGS)
-    found = count(len(leaks.found), "leak") if leaks.found else "no leak"
-    unshown = f"; this release cannot show {len(leaks.without_gauge)}" if leaks.without_gauge else ""
-    return f"{found}; {judged} of {len(HOLDINGS)} kinds judged{unshown}"
-
-
-def amount(measure: str, value: float) -> str:
-    """Format a value of one of the ``MEASURES``."""
-    return size(value) if measure in IN_BYTES else f"{value:,.0f}"
+    if not measures:
+        return Markup()
+    return plots.figure_of("usage", "What each store used over the time of the run", [1.1] * len(measures), draw)

@@ -14,6 +14,7 @@ from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.outcomes.known import KnownEntry, entries_of
 from quorumquake.harness.outcomes.listed import ListedFinding
 from quorumquake.harness.outcomes.trial import RunOutcome, RunWarning, verdict_counts, verdict_of
+from quorumquake.reports.advisory import advisory_title
 from quorumquake.reports.findings import add_finding_lines
 from quorumquake.reports.reach import missed_words
 from quorumquake.reports.release_bugs import KNOWN_BUGS
@@ -87,7 +88,7 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
 
 
 def _add_remarks(page: Page, outcomes: Sequence[RunOutcome]) -> None:
-    """Add the broken rules that are only reported, the warnings, and how hard the runs have tested."""
+    """Add the findings that are only reported, the warnings, and how hard the runs have tested."""
     for each in reported_in(outcomes):
         page.add(f"{each.status}: {reported_phrase(each.finding)}; {each.where}")
     for warning in warnings_in(outcomes):
@@ -117,10 +118,11 @@ def reported_in(outcomes: Iterable[RunOutcome]) -> list[ListedFinding]:
 
 
 def reported_phrase(finding: Finding) -> str:
-    """Name a broken rule or a change that is only reported, and the known bug that it matches or resembles."""
+    """Name a finding that is only reported, and the known bug that it matches or resembles."""
     like = f"; {finding.recognised.brief}" if finding.recognised else ""
-    rule = "" if finding.program else "broken rule "  # the signature of a program begins with its anomaly
-    return printable(f"{rule}{finding.signature}, only reported{like}", _TEXT)
+    # The signature of a program begins with its anomaly.
+    title = finding.signature if finding.program else advisory_title(finding.name, finding.signature)
+    return printable(f"{title}, only reported{like}", _TEXT)
 
 
 def warnings_in(outcomes: Iterable[RunOutcome]) -> list[RunWarning]:

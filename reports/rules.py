@@ -7,33 +7,11 @@ from typing import Final
 
 from quorumquake.checkers.rules.catalogue import RULES
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.rules import Breach, BrokenRule, RuleResults
-from quorumquake.harness.core.text import count, instant, listed, printable
+from quorumquake.harness.core.rules import Breach, BrokenRule
+from quorumquake.harness.core.text import count, instant, printable
 from quorumquake.harness.core.verdict import Results
 
 _NAME: Final = 60  # characters
-
-
-def rule_totals(rules: RuleResults) -> str:
-    """Return one short line: ``none broken in 900 checks of 2,000 messages; 1 gap``."""
-    broken = len({each.rule for each in rules.broken})
-    words = f"{broken or 'none'} broken in {count(rules.checked, 'check')} of {count(rules.messages, 'message')}"
-    return "; ".join([words if rules.checked or broken else "none checked", *rule_limits(rules)])
-
-
-def rule_limits(rules: RuleResults) -> list[str]:
-    """Count the rules that the check left out, and the gaps in the record; empty if the check was complete."""
-    left_out = [f"{len(rules.left_out)} left out"] if rules.left_out else []
-    return [*left_out, count(len(rules.gaps), "gap")] if rules.gaps else left_out
-
-
-def reported_words(results: Results) -> str:
-    """Return a space and a sentence on the broken rules that do not count for the verdict; empty if there are none."""
-    labels = [printable(each.rule, _NAME) for each in results.only_reported() if each.rule]
-    if not labels:
-        return ""
-    rules = f"{'rule' if len(labels) == 1 else 'rules'} {listed(labels)}"
-    return f" The messages between the stores break the {rules}; that fails a run only with --broken-rules fail."
 
 
 def rule_heading(broken: BrokenRule) -> str:
@@ -74,4 +52,4 @@ def rule_sections(results: Results) -> list[Section]:
     }
     title, place = ("Broken rules", "after anomalies") if rules.broken else ("Rules", "after faults")
     template = '{% include "rules.html.j2" %}'
-    return [Section("rules", title, rule_totals(rules), template, values, place, is_open=bool(rules.broken))]
+    return [Section("rules", title, rules.totals(), template, values, place, is_open=bool(rules.broken))]

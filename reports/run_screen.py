@@ -14,7 +14,6 @@ from quorumquake.checkers.incidents.gist import after_gist
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
-from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.text import count, duration, length
 from quorumquake.harness.core.verdict import Results
@@ -22,17 +21,16 @@ from quorumquake.harness.history.kept_data import read_kept_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.known import entries_of
 from quorumquake.reports.advice import advice_on
+from quorumquake.reports.advisory import reported_notice
 from quorumquake.reports.blame import origin_words
 from quorumquake.reports.epoch_words import EPOCHS
 from quorumquake.reports.fault_wording import in_force_words
 from quorumquake.reports.findings import add_known_notices
 from quorumquake.reports.first_screen import COLUMNS, FirstScreen, fault_totals, fit, some_of
 from quorumquake.reports.leading import leading
-from quorumquake.reports.leaks import leak_sentence, leak_totals, reported_leaks
 from quorumquake.reports.model_table import boundary
 from quorumquake.reports.reach import event_count, unseen_words
 from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
-from quorumquake.reports.rules import rule_heading, rule_totals
 from quorumquake.reports.run_facts import tested_build
 from quorumquake.reports.run_warnings import warnings_of
 from quorumquake.reports.statistics import Overview
@@ -136,7 +134,7 @@ def _reasons_of(checker: str, note: str) -> list[str]:
 
 
 def _add_findings(screen: FirstScreen, results: Results) -> None:
-    """Add each kind of anomaly, each broken rule and leak that fails nothing, and each accepted bug."""
+    """Add each kind of anomaly, each finding that is only reported, and each accepted bug."""
     anomalies = results.anomalies()
     label = "tolerated" if results.valid is True else "found"  # by the promised model, or by --client-anomalies
     totals = results.counts()
@@ -147,19 +145,9 @@ def _add_findings(screen: FirstScreen, results: Results) -> None:
         matched[name] += number
     others = [f"{total - matched[name]:,} {name}" for name, total in totals.items() if total > matched[name]]
     screen.notice(label, some_of(others, "also " if recognised else ""))
-    reported = {each.rule for each in results.only_reported()}
-    for broken in results.broken_rules():
-        if broken.label in reported:
-            screen.notice("rule", f"{rule_heading(broken)}; {_status(broken.recognised)}", 2)
-    for leak in reported_leaks(results):
-        screen.notice("leak", f"{leak.name}, only reported. {leak_sentence(leak)}", 2)
+    for finding in results.only_reported():
+        screen.notice("reported", reported_notice(finding, results), 2)
     add_known_notices(screen, entries_of([results.known]))
-
-
-def _status(recognised: Recognition | None) -> str:
-    if recognised and recognised.relation == "matches":
-        return "a known bug, only reported"
-    return "new, and only reported"
 
 
 def _add_warnings(screen: FirstScreen, results: Results) -> None:
@@ -191,8 +179,8 @@ def _add_tested(screen: FirstScreen, results: Results, seen: Overview, folder: R
     if results.reach:
         events = [event_count(row, times) for row, times in results.reach.counts.items() if times]
         screen.optional("reached", some_of(events))
-    screen.optional("rules", rule_totals(results.rules) if results.rules else "")
-    screen.optional("leaks", leak_totals(results.leaks) if results.leaks and results.leaks.released else "")
+    for advisory in results.advisories():
+        screen.optional(advisory.check, "" if advisory.why_unjudged else advisory.totals)
     if results.valid is True:
         screen.fact("holds", some_of(boundary(results.models).get("holds", [])))
 

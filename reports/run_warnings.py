@@ -12,7 +12,6 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.harness.outcomes.trial import RunWarning
 from quorumquake.reports.first_screen import some_of
-from quorumquake.reports.rules import rule_limits
 from quorumquake.reports.wording import describe_equal, exits_in
 
 
@@ -32,7 +31,7 @@ def warnings_of(results: Results) -> Iterator[RunWarning]:
         has_own_line = verdict.checker in (SERVERS, Coverage.name) or verdict.note == NOT_READ_BACK
         if verdict.note and verdict.valid is True and not has_own_line:
             yield RunWarning("note", f"{verdict.checker}: {verdict.note}")
-    if results.rules and (limits := rule_limits(results.rules)):
+    if results.rules and (limits := results.rules.limits()):
         yield RunWarning("note", f"the rules were checked in part: {'; '.join(limits)}")
 
 

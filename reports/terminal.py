@@ -28,6 +28,7 @@ from quorumquake.harness.history.kept_data import describe_kept_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.reports.advisory import finding_sentence
 from quorumquake.reports.anomaly_text import (
     LONGEST_NOTE,
     LONGEST_TEXT,
@@ -39,7 +40,6 @@ from quorumquake.reports.epoch_words import epoch_lines
 from quorumquake.reports.fault_wording import outage_faults
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
 from quorumquake.reports.leading import with_leading_first
-from quorumquake.reports.advisory import finding_sentence
 from quorumquake.reports.model_table import as_text, boundary_words, promised, read_levels
 from quorumquake.reports.reach import missed_line, reach_lines
 from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
@@ -109,8 +109,7 @@ def run_text(
     for name, words in filter(itemgetter(1), (("requests", request_counts(results)), ("modes", modes_used(results)))):
         page.entry(name, words)
     _add_availability(page, seen, leaders)
-    for number, words in enumerate(reach_lines(results)):
-        page.entry("" if number else "reached", words)
+    _add_reach(page, results)
     _add_advisories(page, results)
     _add_exits(page, results)
     _add_client(page, results)
@@ -123,6 +122,12 @@ def run_text(
     if run:
         _add_run_folder(page, run, replay_options)
     return page.text()
+
+
+def _add_reach(page: Page, results: Results) -> None:
+    """Add what the servers did."""
+    for number, words in enumerate(reach_lines(results)):
+        page.entry("" if number else "reached", words)
 
 
 def _add_advisories(page: Page, results: Results) -> None:

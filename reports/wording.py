@@ -28,11 +28,10 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Verdict
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.server_exits import ServerExit, equal_failures
+from quorumquake.reports.advisory import reported_words
 from quorumquake.reports.blame import culprit_words, origin_words
 from quorumquake.reports.known import known_labels, recognition_words
 from quorumquake.reports.leading import leading
-from quorumquake.reports.leaks import leak_words
-from quorumquake.reports.rules import reported_words
 from quorumquake.reports.statistics import Overview
 
 _NAME: Final = 60  # characters of a name from outside
@@ -136,7 +135,7 @@ def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> s
 
 def remarks(results: Results) -> str:
     """Return sentences on who is to blame, on known bugs, and on what is only reported, each after a space."""
-    return origin_words(results) + recognition_words(results) + reported_words(results) + leak_words(results)
+    return origin_words(results) + recognition_words(results) + reported_words(results)
 
 
 def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> str:
@@ -156,7 +155,7 @@ def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> s
         )
         passed = (
             "Every check of the history passed."
-            if results.only_reported() or results.broken_rules()
+            if any(each.found for each in results.advisories())
             else "Every check passed."
         )
         passed = "No other anomaly was found." if known_labels(results.known) else passed

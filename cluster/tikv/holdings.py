@@ -25,7 +25,8 @@ from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.replica_state import read_replica_state
 from quorumquake.cluster.tikv.timers import LeakTimers
 from quorumquake.harness.core import leaks
-from quorumquake.harness.core.leaks import HOLDINGS, Reading, Usage
+from quorumquake.harness.core.leaks import HOLDINGS, Reading
+from quorumquake.harness.core.usage import Usage
 
 _PAGE_S: Final = 10.0
 _SEARCH_S: Final = 20.0  # for the ids of removed replicas

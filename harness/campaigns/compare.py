@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from quorumquake.checkers.anomalies import failing_option
 from quorumquake.checkers.run.upgrade_steps import UpgradeStep
 from quorumquake.harness.campaigns.compare_lockstep import read_lockstep
 from quorumquake.harness.campaigns.output_files import try_writing
@@ -26,9 +27,9 @@ from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.outcomes.upgrade_costs import costs_of
 from quorumquake.harness.run.stored import check_of, judge_run
 from quorumquake.nemesis.registry import expand
+from quorumquake.reports.advisory import title_of
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
 from quorumquake.reports.console import as_json, show
-from quorumquake.reports.leaks import reported_leaks
 from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
 from quorumquake.reports.run_facts import merged_facts, run_facts
 from quorumquake.reports.statistics import measure, overview, recoveries
@@ -238,5 +239,6 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
         history_sha256=results.history_sha256,
         known=[f"{each.label} ({each.anomaly})" for each in results.known if each.covers],
         peaks=results.leaks.peaks if results.leaks else {},
-        leaks=sorted({each.name for each in reported_leaks(results)}),
+        leaks=sorted({each.name for each in results.only_reported() if failing_option(each.name) == "leaks"}),
+        reported=sorted(set(map(title_of, results.only_reported()))),
     )

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.checkers.anomalies import ANOMALIES, failing_option
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, FAILED, SIGNATURE, UNKNOWN, Finding, crash_signature
 from quorumquake.harness.core.known import without_numbers
@@ -19,7 +19,7 @@ WRONG_DATA: Final = "wrong data"
 # The checkers whose anomalies are not about the data that TiKV gave to the clients.
 _OF_OTHER_MATTERS: Final = frozenset(
     ("client-anomaly", "client-errors", "client-library", "settling", "progress", "upgrade", "recovery", "placement",
-     "tikv-backups", "leaks")
+     "tikv-backups")
 )  # fmt: skip
 _SUMMARY: Final = 1_000  # characters
 _BACKTRACE: Final = re.compile(r" \[backtrace=.*?(?= \[location=|$)")
@@ -37,7 +37,7 @@ def sort_of(anomaly: Anomaly) -> str:
     checkers = ANOMALIES[anomaly.name].checkers if anomaly.name in ANOMALIES else ""
     if checkers == "change-feed":
         return "a wrong change feed"
-    return anomaly.name if checkers in _OF_OTHER_MATTERS else WRONG_DATA
+    return anomaly.name if checkers in _OF_OTHER_MATTERS or failing_option(anomaly.name) else WRONG_DATA
 
 
 def anomalies_by_sort(results: Results) -> dict[str, Anomaly]:
@@ -69,7 +69,7 @@ def findings_of(results: Results) -> list[Finding]:
 
 
 def reported_findings(results: Results) -> list[Finding]:
-    """Return a finding for each broken rule and each leak that neither fails the run nor is accepted."""
+    """Return a finding for all that advisory checks have found, and that neither fails the run nor is accepted."""
     return [replace(finding_of(each), only_reported=True) for each in results.only_reported()]
 
 

@@ -10,13 +10,11 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.anomalies import anomaly_names
+from quorumquake.checkers.anomalies import anomaly_names, failing_option
 from quorumquake.checkers.run.server_exits import CRASH, UNREADABLE
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import UsageError, require_names, similar_name, unknown_name
 from quorumquake.harness.core.known import KnownAnomaly, contains, without_numbers
-from quorumquake.harness.core.leaks import LEAKED
-from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.wording import describe_anomaly, split_explanation
@@ -121,7 +119,7 @@ def general_text(anomaly: Anomaly) -> str:
 
     It is empty for a crash whose reason is not known: the text would cover every other crash.
     """
-    if anomaly.name == BROKEN_RULE or anomaly.name.startswith(LEAKED):  # its first sentence has all that repeats
+    if failing_option(anomaly.name):  # its first sentence has all that repeats
         return split_explanation(anomaly)[0].partition(". ")[0]
     if anomaly.name not in _ANY_EXIT:
         return _generalised(split_explanation(anomaly)[0].removeprefix(f"In epoch {anomaly.epoch}, "))

@@ -64,7 +64,7 @@ class Merger:
         about.known = list(self._known.values())
         about.warnings = list(dict.fromkeys([*about.warnings, *results.warnings]))
         about.reach = results.reach
-        about.rules = results.rules
+        about.take_advisories(results)
         about.exceeds_assumptions |= results.exceeds_assumptions
         about.took_s += results.took_s
         if epoch is not None:

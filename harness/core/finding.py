@@ -33,7 +33,7 @@ _AFTER_MESSAGE: Final = re.compile(r' \[(?:backtrace|stack|location)=|,"(?:backt
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """A reason why a trial is not valid, a broken rule, or a leak.
+    """A reason why a trial is not valid, or what an advisory check has found.
 
     Attributes:
         name: the name of an anomaly, or ``unknown`` or ``failed``.
@@ -42,7 +42,7 @@ class Finding(msgspec.Struct, frozen=True):
         program: the file in the trial's folder that ``fuzz`` repeats, if a program showed the finding.
         cluster_options: the options that ``fuzz`` needs for that.
         recognised: the bug of docs/findings.md that it matches or resembles.
-        only_reported: it is a broken rule or a leak that does not count for the verdict.
+        only_reported: an advisory check has found it, and it does not count for the verdict.
         steps: the length of its program; 0 if it has none, or comes from an older tally.
     """
 

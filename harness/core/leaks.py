@@ -8,10 +8,9 @@ import msgspec
 
 from quorumquake.harness.core.advisory import Advisory
 from quorumquake.harness.core.anomaly import Anomaly
+from quorumquake.harness.core.record import Folder, Record
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.usage import Usage
-
-from quorumquake.harness.core.record import Folder, Record
 
 LEAK_CHECKER: Final = "leaks"
 NO_GAUGE: Final = "its release has no gauge for them"  # a reason in ``Reading.unseen``; stored records have this text

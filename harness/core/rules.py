@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.core.text import count
 
 FORGOTTEN_LOCK: Final = "forgotten-lock"
 BROKEN_RULE: Final = "broken-rule"  # the name of its anomaly and of its finding
@@ -106,3 +107,14 @@ class RuleResults(msgspec.Struct):
     def checked(self) -> int:
         """The number of decided cases of all rules."""
         return sum(each.checked for each in self.counts.values())
+
+    def totals(self) -> str:
+        """Return one short line: ``none broken in 900 checks of 2,000 messages; 1 gap``."""
+        broken = len({each.rule for each in self.broken})
+        words = f"{broken or 'none'} broken in {count(self.checked, 'check')} of {count(self.messages, 'message')}"
+        return "; ".join([words if self.checked or broken else "none checked", *self.limits()])
+
+    def limits(self) -> list[str]:
+        """Count the rules that the check left out, and the gaps in the record; empty if the check was complete."""
+        left_out = [f"{len(self.left_out)} left out"] if self.left_out else []
+        return [*left_out, count(len(self.gaps), "gap")] if self.gaps else left_out

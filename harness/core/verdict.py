@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Literal
 
 import msgspec
+from msgspec.structs import replace
 
+from quorumquake.harness.core.advisory import Advisory
 from quorumquake.harness.core.anomaly import Anomaly as Anomaly  # noqa: PLC0414 (a verdict comes with its parts)
 from quorumquake.harness.core.anomaly import Edge as Edge  # noqa: PLC0414
 from quorumquake.harness.core.anomaly import FaultSpan as FaultSpan  # noqa: PLC0414
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
+from quorumquake.harness.core.leaks import Leaks as Leaks  # noqa: PLC0414
 from quorumquake.harness.core.reach import Reach
 from quorumquake.harness.core.rules import BrokenRule, RuleResults
 
@@ -121,7 +124,7 @@ class AcceptedAnomaly(KnownAnomaly, frozen=True):
     @staticmethod
     def of_shipped(match: Recognition, count: int, anomalies: Sequence[Anomaly]) -> AcceptedAnomaly:
         """Return the entry for ``count`` anomalies that ``--only-new`` accepts; ``anomalies`` has at least one."""
-        examples = [msgspec.structs.replace(each, recognition=match) for each in anomalies]
+        examples = [replace(each, recognition=match) for each in anomalies]
         return AcceptedAnomaly(examples[0].name, match.title, match.link, "", count=count, anomalies=examples)
 
     @property
@@ -138,24 +141,6 @@ def worst(validities: Iterable[Validity]) -> Validity:
     if not seen or any(v == "unknown" for v in seen):
         return "unknown"
     return True
-
-
-class Leaks(msgspec.Struct):
-    """What the idle stores held at the end of a run. The keys are those of ``leaks.HOLDINGS`` and ``leaks.MEASURES``.
-
-    Attributes:
-        found: the leaks, whether or not they fail the run.
-        released: the stores that have given each holding back.
-        not_judged: the other stores, with the reasons.
-        peaks: the most that any store used during the run.
-        without_gauge: the holdings of ``not_judged`` that the release of no store can show.
-    """
-
-    found: list[Anomaly] = []
-    released: dict[str, list[str]] = {}
-    not_judged: dict[str, str] = {}
-    peaks: dict[str, int] = {}
-    without_gauge: list[str] = []
 
 
 Stage = Literal["running", "recorded", "judged"]
@@ -187,6 +172,7 @@ class Results(msgspec.Struct):
         left_out: the nemeses of ``all`` for which the run had no time; unset if there are none.
         rules: the check of the messages between the stores; unset if the run has no record of them.
         leaks: unset if the run has not measured its stores.
+        advisory: the outcomes of all other advisory checks; unset if there are none. Read ``advisories`` instead.
         has_facts: the anomalies have their ``facts``. The files of releases up to 0.5.0 lack this field.
     """
 
@@ -214,6 +200,7 @@ class Results(msgspec.Struct):
     left_out: list[str] | msgspec.UnsetType = msgspec.UNSET
     rules: RuleResults | msgspec.UnsetType = msgspec.UNSET
     leaks: Leaks | msgspec.UnsetType = msgspec.UNSET
+    advisory: list[Advisory] | msgspec.UnsetType = msgspec.UNSET
     has_facts: bool = True
 
     def anomalies(self) -> list[Anomaly]:
@@ -237,12 +224,35 @@ class Results(msgspec.Struct):
         """Return the broken rule for which an anomaly stands; None for any other anomaly."""
         return next((each for each in self.broken_rules() if each.label == anomaly.rule), None)
 
+    def advisories(self) -> list[Advisory]:
+        """Return the outcome of each advisory check. Two of them are stored in released fields of their own."""
+        of_rules = [Advisory.of_rules(self.rules)] if self.rules else []
+        return [*of_rules, *([self.leaks.advisory()] if self.leaks else []), *(self.advisory or ())]
+
+    def take_advisories(self, other: Results) -> None:
+        """Replace the outcomes of the advisory checks by those in ``other``."""
+        self.rules, self.leaks, self.advisory = other.rules, other.leaks, other.advisory
+
     def only_reported(self) -> list[Anomaly]:
-        """Return an anomaly for each broken rule and each leak that is neither in a verdict nor accepted."""
-        judged = [*self.anomalies(), *self.accepted()]
-        rules, explained = {each.rule for each in judged}, {each.explanation for each in judged}
-        leaks = [each for each in self.leaks.found if each.explanation not in explained] if self.leaks else []
-        return [Anomaly.of_rule(each) for each in self.broken_rules() if each.label not in rules] + leaks
+        """Return the findings of advisory checks that are neither in a verdict nor accepted."""
+        judged = {_identity(each) for each in (*self.anomalies(), *self.accepted())}
+        return [each for advisory in self.advisories() for each in advisory.found if _identity(each) not in judged]
+
+    def with_recognitions(self, recognise: Callable[[Anomaly], Recognition | None]) -> Results:
+        """Return a copy in which all anomalies and advisory findings name the known bug that they resemble."""
+
+        def labelled(anomalies: Iterable[Anomaly]) -> list[Anomaly]:
+            return [replace(each, recognition=recognise(each) or msgspec.UNSET) for each in anomalies]
+
+        copy = replace(self, verdicts=[replace(each, anomalies=labelled(each.anomalies)) for each in self.verdicts])
+        if self.rules:
+            broken = [replace(each, recognised=recognise(Anomaly.of_rule(each))) for each in self.rules.broken]
+            copy.rules = replace(self.rules, broken=broken)
+        if self.leaks:
+            copy.leaks = replace(self.leaks, found=labelled(self.leaks.found))
+        if self.advisory:
+            copy.advisory = [replace(each, found=labelled(each.found)) for each in self.advisory]
+        return copy
 
     def assumptions(self) -> list[str]:
         """Return what a valid verdict rests on, or leaves unchecked, as phrases. Other verdicts have none."""
@@ -260,6 +270,11 @@ class Results(msgspec.Struct):
         for verdict in self.verdicts:
             total.update(verdict.counts)
         return dict(total)
+
+
+def _identity(finding: Anomaly) -> tuple[str, str]:
+    """Return what stays the same when an advisory finding joins a verdict, or is accepted."""
+    return finding.name, finding.rule or finding.explanation
 
 
 def code_of(valid: Validity) -> ExitCode:

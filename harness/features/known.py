@@ -9,7 +9,6 @@ import contextlib
 from typing import Final
 
 import msgspec
-from msgspec.structs import replace
 
 from quorumquake.checkers.known import accept
 from quorumquake.checkers.shipped.record import RunRecord
@@ -18,7 +17,7 @@ from quorumquake.harness.check.stored_run import read_description
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import CheckCase, Feature, Settings
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.known import entries_of
@@ -57,19 +56,9 @@ class Known(Feature):
             raise UsageError("--fail-fast does not go together with --known: it would end the run at a known anomaly")
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        has_findings = results.anomalies() or results.broken_rules() or (results.leaks and results.leaks.found)
+        has_findings = results.anomalies() or any(each.found for each in results.advisories())
         if has_findings and (record := _record_of(self.spec, case, results)).versions:
-
-            def labelled(anomaly: Anomaly) -> Anomaly:
-                return replace(anomaly, recognition=recognise_anomaly(anomaly, record, self._shipped) or msgspec.UNSET)
-
-            verdicts = [replace(each, anomalies=list(map(labelled, each.anomalies))) for each in results.verdicts]
-            results = replace(results, verdicts=verdicts)
-            if rules := results.rules:
-                broken = [replace(each, recognised=labelled(Anomaly.of_rule(each)).recognised) for each in rules.broken]
-                results.rules = replace(rules, broken=broken)
-            if leaks := results.leaks:
-                results.leaks = replace(leaks, found=list(map(labelled, leaks.found)))
+            results = results.with_recognitions(lambda anomaly: recognise_anomaly(anomaly, record, self._shipped))
         return accept(results, self.spec.accepted, self._shipped)
 
     @staticmethod

@@ -50,7 +50,8 @@ class ComparedRun(msgspec.Struct):
         measures: as of ``reports.statistics.measure``, with the recovery after each kind of fault.
         known: the bugs that explain further anomalies, see ``--known``.
         peaks: the most that any store used, as in ``Leaks``. These decide no verdict.
-        leaks: the names of the leaks that are only reported.
+        leaks: the leaks among ``reported``; earlier releases have only these.
+        reported: the titles of the findings that are only reported.
     """
 
     folder: str
@@ -63,6 +64,11 @@ class ComparedRun(msgspec.Struct):
     known: list[str] = []
     peaks: dict[str, int] = {}
     leaks: list[str] = []
+    reported: list[str] = []
+
+    def __post_init__(self) -> None:
+        """Complete the comparison of an earlier release."""
+        self.reported = self.reported or self.leaks
 
 
 class Side(msgspec.Struct):

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.checkers.anomalies import failing_option
 from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.checkers.shipped.programs import resembled_crash
-from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding, crash_signature, quoted_line
@@ -105,7 +105,7 @@ class FuzzFinding(msgspec.Struct):
     @property
     def is_only_reported(self) -> bool:
         """Whether the finding is a broken rule or a change that neither counts for the verdict nor is accepted."""
-        return self.anomaly in (LOST_LOCK, CHANGE) and not self.exit_code and not self.known
+        return bool(failing_option(self.anomaly)) and not self.exit_code and not self.known
 
 
 class FuzzResult(msgspec.Struct):
@@ -262,9 +262,10 @@ class FuzzResult(msgspec.Struct):
         ``client_ended`` says that the client crashed, so the result cannot be valid.
         """
         self._accept(entries, only_new=only_new)
+        advisory = {"broken-rules": self.broken_rules, "changes": self.changes}
         for each in self.findings:
             code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
-            is_reported = {LOST_LOCK: self.broken_rules, CHANGE: self.changes}.get(each.anomaly, "fail") != "fail"
+            is_reported = advisory.get(failing_option(each.anomaly), "fail") != "fail"
             each.exit_code = ExitCode.VALID if each.known or is_reported else code
         new = [each for each in self.findings if not each.known]
         anomalies = sum(each.exit_code == ExitCode.ANOMALY and each.anomaly != CHANGE for each in new)

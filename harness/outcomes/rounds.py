@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import msgspec
 
-from quorumquake.checkers.store.lost_locks import LOST_LOCK
+from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import Recognition, link_label
-from quorumquake.harness.core.leaks import LEAKED
-from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.outcomes.known import KnownEntry
 from quorumquake.harness.outcomes.listed import ListedFinding
@@ -94,8 +92,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         """Return it as an entry of the list of findings."""
         program = self.scenario if self.scenario.endswith(".json") else ""
         text = f"{self.summary} {self.harm}".rstrip()
-        may_be_reported = self.name in (BROKEN_RULE, LOST_LOCK) or self.name.startswith(LEAKED)
-        only_reported = may_be_reported and self.code == ExitCode.VALID
+        only_reported = bool(failing_option(self.name)) and self.code == ExitCode.VALID
         finding = Finding(self.name, self.signature, text, program, (), self.recognised, only_reported, self.steps)
         return ListedFinding(finding, self.code, f"in {count(len(self.rounds), 'round')}", self.repeat, self.folder)
 

@@ -6,11 +6,11 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, Literal, NamedTuple
 
+from quorumquake.checkers.anomalies import failing_option
 from quorumquake.checkers.client_library import CLIENT_ANOMALY, CLIENT_CHECKERS
 from quorumquake.checkers.library.mistakes import TAP
 from quorumquake.checkers.progress.checker import NAME as PROGRESS
 from quorumquake.checkers.run.server_exits import SERVERS
-from quorumquake.harness.core.leaks import LEAKED
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 
@@ -75,7 +75,7 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
     ``library`` is the name of the run's client library, and ``description`` is that of its cluster.
     """
     broken = results.broken_rule_of(anomaly)
-    if broken or anomaly.name.startswith(LEAKED):  # these may be in no verdict
+    if failing_option(anomaly.name):  # these may be in no verdict
         return TIKV._replace(doubt="the client library") if broken and broken.may_be_of_library else TIKV
     verdict = next(each for each in results.verdicts if anomaly in each.anomalies)
     if verdict.checker == SERVERS:

@@ -1,7 +1,8 @@
 """Entries of ``usage.jsonl`` for tests."""
 
-from quorumquake.harness.core.leaks import HOLDINGS, Idle, Reading, Usage
+from quorumquake.harness.core.leaks import HOLDINGS, Idle, Reading
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.usage import Usage
 
 BOUND_S = 46
 BOUNDS_MS = dict.fromkeys(HOLDINGS, 1000 * BOUND_S)

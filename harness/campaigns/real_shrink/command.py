@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.campaigns.real_shrink.search import OVERHEAD_S, Repeat, Variant, VariantSearch
 from quorumquake.harness.campaigns.real_shrink.suspicion import suspicion_of
 from quorumquake.harness.campaigns.real_shrink.variants import (
@@ -25,7 +26,6 @@ from quorumquake.harness.config.command_options import SHRINK, ShrinkOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
-from quorumquake.harness.core.leaks import LEAKED
 from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
@@ -71,8 +71,8 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
     options = options_in_docker(spec, read_description(source), of_runs) | {"time-limit": length_s}
     if anomaly.rule:  # a variant without Raft faults must record too, and its scenario must fail
         options |= {"record-messages": True, "broken-rules": "fail"}
-    if anomaly.name.startswith(LEAKED):
-        options["leaks"] = "fail"
+    if failing := failing_option(anomaly.name):
+        options[failing] = "fail"
     scenarios = VariantScenarios(spec, options)
 
     history = history_of(check_of(spec), source)

@@ -29,7 +29,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, write_report
-from quorumquake.reports.leaks import leak_sentence
+from quorumquake.reports.advisory import finding_sentence
 from tests.support.leaks import BOUNDS_MS, reading, record
 from tests.support.relabelled_runs import edit_json
 
@@ -140,7 +140,7 @@ def test_a_kept_subscription_names_the_bug_of_its_release_and_still_counts(origi
     edit_json(older.spec, description={"stores": {"kv1": version, "kv2": version}})
     run = copy_with(older, tmp_path / "run", record({"feed-regions": 1}), leaks=how, only_new=True)
     (leak,) = [*run.results.anomalies(), *run.results.only_reported()]
-    assert (run.code, "resembles tikv#18245" in leak_sentence(leak)) == (how == "fail", is_known)
+    assert (run.code, "resembles tikv#18245" in finding_sentence(leak)) == (how == "fail", is_known)
 
 
 @pytest.mark.parametrize(
