@@ -82,7 +82,10 @@ def _doubt(totals: dict[str, Any], history: History) -> str:
 
 
 def _logged_events(folder: RunFolder) -> dict[str, int]:
-    """Count events in the stores' logs; nothing if those have none, as at another level. They decide no verdict."""
+    """Count the events of ``_LOGGED`` in the stores' logs. The counts decide no verdict.
+
+    The result is empty if a log is unreadable, or if no log has such an event, as with another log level.
+    """
     events: set[tuple[Any, ...]] = set()
     for path in folder.logs.glob("kv*.log"):
         try:

@@ -92,7 +92,10 @@ def _key_in(pair: Message) -> str:
 
 
 def _keys_asked(history: History, sent: Sent, returned: list[str]) -> list[str]:
-    """Return the keys on which a read speaks, in its order. A scan that reaches its limit says nothing of the rest."""
+    """Return the keys that a read must answer for, in the order of its answer.
+
+    A scan that reaches its limit answers only for the keys up to the last one that it returns.
+    """
     request = sent.request
     if sent.call != "KvScan":
         keys = request.get("keys") or [request["key"]]

@@ -35,7 +35,7 @@ class Difference(NamedTuple):
 
     @property
     def about(self) -> str:
-        """The difference without its keys and timestamps, so that equal ones have equal words."""
+        """The call, the field and the kind of change. It has no key or timestamp, so equal changes get equal texts."""
         return f"{self.call} {self.path}: {_trend(self.old, self.new)}"
 
 
@@ -78,7 +78,10 @@ def _ends_comparison(sent: Sent) -> bool:
 
 
 def meaning(sent: Sent, lacking: Collection[str] = ()) -> Message:
-    """Return an answer without wording, the fields that a build lacks, and an order that TiKV does not promise."""
+    """Return the part of an answer that two builds must agree on.
+
+    It omits the texts of errors and the ``lacking`` fields, and sorts the rows of the change feed.
+    """
     kept = {name: value for name, value in sent.answer.items() if name not in _IGNORED and not _may_lack(name, lacking)}
     answer = {name: _plain(name, value, lacking) for name, value in kept.items()}
     if answer.get("key") == "?":  # it is about a key of another program, which differs from run to run

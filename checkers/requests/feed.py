@@ -66,7 +66,10 @@ class _Subscription:
         ]
 
     def _may_be_filtered(self, start: int, request: Message) -> bool:
-        """Return whether the feed may leave a transaction out: one of TiCDC on request, and that of another tool."""
+        """Return whether the feed may omit a transaction because of its ``txn_source``.
+
+        It may omit TiCDC's own (1) if the subscription has ``filter_loop``, and those of other tools (above 1) always.
+        """
         source = self._history.txns[start].request.get("context", {}).get("txn_source", 0)
         return source > 1 or (source == 1 and request.get("filter_loop", False))
 

@@ -145,7 +145,10 @@ class History:
             txn.actions |= dict(zip(keys, request.get("pessimistic_actions", ()), strict=False))
 
     def _read_records(self) -> None:
-        """Take the last records of each key, and from earlier ones those that a safe point may have removed."""
+        """Assign each commit record to its transaction, or else to ``strays``.
+
+        The last answer on a key counts. Earlier answers add the records that garbage collection may have removed since.
+        """
         kept: dict[str, dict[int, Message]] = {}
         safe_point = 0
         for _, sent in self.of_call("MvccGetByKey", "safe-point"):
@@ -177,5 +180,5 @@ class History:
 
 
 def shown(value: str) -> str:
-    """Return a value for a sentence."""
+    """Return a value as an explanation prints it: an empty value becomes ``no value``."""
     return value or "no value"

@@ -47,7 +47,7 @@ def broken_promise(outcomes: Sequence[StepOutcome]) -> Violation | None:
 
 
 def _why_stopped(outcomes: Sequence[StepOutcome]) -> Iterator[Violation]:
-    """Yield the fault of TiKV that has ended a program early, if it is one."""
+    """Yield a violation if TiKV is to blame for the early end of a program."""
     step, outcome = next((step, each) for step, each in enumerate(outcomes, start=1) if each.status == "info")
     if not outcome.sent:
         return

@@ -30,11 +30,11 @@ class Carried:
         self._groups: dict[int, Group] = {}  # the least recently active first
 
     def take(self, region: int) -> Group:
-        """Return the group with which a region begins in this part."""
+        """Remove and return what earlier parts have shown of a region's Raft group; a new group if nothing is kept."""
         return self._groups.pop(region, None) or Group(is_whole=not self.forgotten.has(region))
 
     def keep(self, groups: Mapping[int, Group]) -> None:
-        """Keep the essentials of a part that has been checked."""
+        """Store the essentials of each Raft group after a part is checked, for at most ``MOST_REGIONS``."""
         for region in sorted(self.membership.regions() - groups.keys() - self._groups.keys()):
             self._groups[region] = self.take(region)  # so that it can grow old, even if it never sends a message
         for region, group in groups.items():

@@ -13,7 +13,7 @@ RESOLVE_MS: Final = 1_000  # between two advances of the timestamps that a flush
 
 
 class BackupFolder(NamedTuple):
-    """The same folder as this machine sees it, and as the stores do."""
+    """The two paths of the folder for backups: ``here`` on this machine, and ``in_stores`` in a store's container."""
 
     here: Path
     in_stores: str
@@ -23,7 +23,10 @@ class BackupStorage(Protocol):
     """The ability to disturb one store's access to the folder."""
 
     async def block_storage(self, node: str, how: str) -> Evidence:
-        """Make the folder ``unwritable`` or ``full`` for a store, also after its restart. No ``how`` ends that."""
+        """Make the folder ``unwritable`` or ``full`` for a store, also after its restart.
+
+        An empty ``how`` restores the folder.
+        """
         ...
 
     async def slow_storage(self, node: str, delay_ms: int) -> Evidence:

@@ -60,7 +60,10 @@ def _with_joined_panic(log: list[str]) -> list[str]:
 
 
 def _lines_of_panic(code: int, log: list[str], panic: int, profile: ServerProfile) -> list[str]:
-    """Return the first lines from a panic on, then its further words on resources, then the panics of other threads."""
+    """Return the lines to quote for the panic at line ``panic``.
+
+    These are its first lines, its further lines on a lack of resources, and the panics of other threads.
+    """
     end = panic + _LINES
     lines = [_mended(log, number, profile) for number in range(panic, min(end, len(log)))]
     if (words := own_words(code, log[panic : panic + _NEAR], is_crash=True)) and len(words.texts) > _LINES:
@@ -71,7 +74,10 @@ def _lines_of_panic(code: int, log: list[str], panic: int, profile: ServerProfil
 
 
 def _mended(log: list[str], number: int, profile: ServerProfile) -> str:
-    """Return a line. A panic of TiKV gets back the start and the place in the source that another logger tore off."""
+    """Return line ``number`` of a log, repaired if it is a panic of TiKV that another logger has torn.
+
+    The repair removes the other logger's text before the panic, and appends the panic's location from a later line.
+    """
     line = log[number]
     own = without_foreign_start(line)
     if not profile.panic.search(line.removesuffix(own)):
@@ -84,7 +90,7 @@ def _mended(log: list[str], number: int, profile: ServerProfile) -> str:
 
 
 def _cut_with_excuse(line: str) -> str:
-    """Shorten a line, but keep the words that excuse it, which may end a long message."""
+    """Shorten a line of a log, but keep the words that excuse the server's exit, even at the end of a long message."""
     words = own_words(0, [line], is_crash=False)
     message = words.find(_EXCUSE) if words and words.is_whole else TRACE.split(line)[0]
     excuse = _EXCUSE.search(message)
@@ -92,7 +98,10 @@ def _cut_with_excuse(line: str) -> str:
 
 
 def cut(line: str, kept: str = "") -> str:
-    """Shorten a line of a log for a message. The place of a panic remains, and so do the words ``kept``."""
+    """Shorten a long line of a log for a message, but keep a panic's ``location`` (its file and line in the source).
+
+    ``kept`` is text from the omitted part of the line, which the result quotes after the cut.
+    """
     if len(line) <= _LENGTH:
         return line
     place = max(line.rfind(" [location="), line.rfind(',"location":'))

@@ -1,4 +1,7 @@
-"""The settings that a user's file needs on a machine with few open files or little space, each under its reason."""
+"""Adds settings to a user's file if the machine allows few open files or has little disk space.
+
+The functions ``for_...`` return the added settings by the reason for them, which the user sees.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,7 @@ def _files_needed(settings: Table, added: Table, *, has_titan: bool) -> int:
 
 
 def for_free_space(settings: Table, stores: int, find_limits: Callable[[], MachineLimits]) -> dict[str, dict[str, Any]]:
-    """Return a reserve of nothing if the settings have none, and the default would leave the stores no room."""
+    """Return ``reserve-space = 0`` if the user has not set it, and TiKV's default would leave the stores no room."""
     if value_at(settings, "storage.reserve-space") is not None:
         return {}
     limits = find_limits()

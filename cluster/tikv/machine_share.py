@@ -84,10 +84,10 @@ def is_size(key: str) -> bool:
 
 
 def for_write_buffers(settings: Table, users_own: Table) -> dict[str, dict[str, Any]]:
-    """Return the limit of write buffers that the partitioned engine needs, under its reason.
+    """Return the limit of write buffers that the partitioned engine needs, with the reason as its key.
 
-    By default they take a fifth of the machine, and TiKV refuses to start unless they fit into the limit of memory
-    beside the cache. If that limit is the one in ``users_own``, the harness has no part in this, and adds nothing.
+    By default the buffers take a fifth of the machine's memory. TiKV refuses to start unless they and the cache fit
+    into its memory limit. The result is empty if the user has chosen that limit, in ``users_own``.
     """
     limit = value_at(settings, _MEMORY)
     is_unset = value_at(settings, "storage.engine") in PARTITIONED and value_at(settings, _BUFFERS) is None

@@ -50,7 +50,7 @@ class MetricsPage:
 
     @property
     def started(self) -> int:
-        """When the process started, which tells it from the one before it; 0 if the page does not say."""
+        """The start time of the store's process in seconds, which reveals a restart; 0 if the page lacks it."""
         return self._sum("process_start_time_seconds") or 0
 
     def counts(self) -> dict[str, int]:

@@ -1,4 +1,4 @@
-"""Says why TiKV refuses settings: from its own output, or beforehand for those that an option can bring about."""
+"""Says why TiKV refuses settings: from the output of its config check, or before the start from known conflicts."""
 
 from __future__ import annotations
 

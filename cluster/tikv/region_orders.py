@@ -18,7 +18,10 @@ class PdOrders:
         self._ids: dict[str, int] = {}
 
     async def take_over_regions(self) -> None:
-        """Change settings, which outlast a change of PD's leader. PD still ends a joint change that we withdraw."""
+        """Stop PD's own moves of replicas and leaders, lift its limits, and cancel its operators.
+
+        This changes settings, so it outlasts a change of PD's leader. PD still completes a joint change that we cancel.
+        """
         api = self._api
         try:
             self._ids = {self._name_at(store.address): store.id for store in await api.stores()}

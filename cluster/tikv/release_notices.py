@@ -39,7 +39,7 @@ def settings_against_bugs(version: str) -> dict[str, dict[str, Any]]:
 
 
 def bug_notices(version: str, settings: Table) -> list[str]:
-    """Return a sentence if stores of this version can meet a known bug with these settings, and not with others."""
+    """Return a warning if these settings expose this version to a known bug that another setting avoids."""
     if not _can_meet_bug(version, settings):
         return []
     return [f"{_describe_bug(version)}; to avoid that, set {UNPERSISTED_LIMIT} = 0"]

@@ -1,4 +1,7 @@
-"""Says why a cluster has no store to which a fault or a workload could move replicas. An empty text means it has."""
+"""Says why a cluster has no spare store, to which a fault or a workload could move replicas.
+
+Each function returns an empty text if the cluster has one.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ LEAST_VOTERS: Final = 3  # with fewer, a region does not survive the loss of a s
 
 
 def why_irreplaceable(options: DockerOptions) -> str:
-    """Return why such a cluster cannot replace a store with damaged files."""
+    """Return why a cluster with these options cannot replace a store with damaged files; empty if it can."""
     replicas = replicas_of(options)
     if replicas < LEAST_VOTERS:
         return f"damaged files need at least {LEAST_VOTERS} replicas and a spare store"

@@ -37,7 +37,10 @@ def own_labels(keys: Sequence[str], stores: int, zones: Sequence[str] = ()) -> l
 
 
 def usual_labels(keys: Sequence[str], level: str, stores: int, replicas: int) -> list[dict[str, str]]:
-    """Return labels for a host for each store in three zones, or in one for each replica if ``level`` demands that."""
+    """Invent the labels of each store: a host of its own, and one of three zones in turn.
+
+    If the isolation ``level`` is above the host and there are more than three replicas, each replica gets a zone.
+    """
     hosts = [key for key in keys if "host" in key.lower() or (len(keys) > 1 and key == keys[-1])]
     zones = USUAL_REPLICAS if level in ("", *hosts) else max(USUAL_REPLICAS, replicas)
     return [{key: _invented(key, each if key in hosts else each % zones) for key in keys} for each in range(stores)]
@@ -48,7 +51,10 @@ def _invented(key: str, number: int) -> str:
 
 
 def labels_beside(other: Mapping[str, str], keys: Sequence[str], node: str) -> dict[str, str]:
-    """Return the labels of a further store: those of another one, but in a smallest place of its own."""
+    """Return the labels of ``node``, a store that joins later: a copy of ``other``, the labels of an existing store.
+
+    The last location label, such as ``host``, gets the node's name as its value, unless that label is the zone.
+    """
     has_own_place = keys and other.get(keys[-1]) and keys[-1] != ZONE
     return {**other, **({keys[-1]: node} if has_own_place else {})}
 

@@ -51,7 +51,7 @@ class SharedBackupFolder:
 
     @property
     def paths(self) -> BackupFolder:
-        """The folder, once a store has it."""
+        """The paths of the folder on this machine and in the stores. It exists only once a store has been created."""
         return BackupFolder(self._folder / "files", _LINK)
 
     def offered(self) -> dict[str, Capability]:
@@ -87,7 +87,10 @@ class SharedBackupFolder:
         return Path(f"/proc/{pid}/root{_LINK}") if pid else None
 
     async def block_storage(self, node: str, how: str) -> Evidence:
-        """Redirect the link. A test write verifies that if the store runs; a dead one finds the link later."""
+        """Redirect a store's link to the folder, and verify the fault by a test write.
+
+        A dead store needs no test write: it follows the new link when it starts again.
+        """
         self._redirect(node, how)
         link = await self._as_seen_by(node)
         number = await asyncio.to_thread(_try_write, link) if link else errno.ENOENT

@@ -97,7 +97,10 @@ def _deployment(file: str, found: Described) -> Deployment:
 
 
 def _fitted(role: str, common: dict[str, Any], servers: list[Server]) -> tuple[dict[str, Any], list[Server], Fitted]:
-    """Fit the settings of a role to Docker. Return those of all servers, the servers with the rest, and the changes."""
+    """Fit the settings of a role to Docker.
+
+    Return the settings that all its servers share, each server with only its own settings, and the changes made.
+    """
     of_role = fit_settings(role, common)
     whole = [fit_settings(role, laid_over(common, each.settings)) if each.settings else of_role for each in servers]
     shared = whole[0].settings
@@ -113,7 +116,7 @@ def _fitted(role: str, common: dict[str, Any], servers: list[Server]) -> tuple[d
 
 
 def _selected(table: dict[str, Any], other: Any, *, equal: bool) -> dict[str, Any]:
-    """Return the settings in ``table`` that ``other`` has with the same value, or else those that it has not."""
+    """Return the settings of ``table`` that have the same value in ``other``; without ``equal``, all the others."""
     found: dict[str, Any] = {}
     for name, value in table.items():
         counterpart = other.get(name) if isinstance(other, dict) else None
