@@ -39,7 +39,7 @@ def _builds_in(specs: Sequence[RunSpec]) -> set[str]:
 
 
 def _builds_of(result: FuzzResult) -> tuple[str, str]:
-    """Return the other build and the tested one, each as IMAGE:TAG."""
+    """Return the build of ``--against`` and the tested build, each as IMAGE:TAG."""
     following = dict(zip(result.cluster_options, result.cluster_options[1:], strict=False))
     image, tag = (following.get(f"--{name}", SERVERS[name].default) for name in ("kv-image", "version"))
     return result.against if ":" in result.against else f"{image}:{result.against}", f"{image}:{tag}"

@@ -50,7 +50,7 @@ class LockstepTrial(ProgramTrial):
         )
 
     def carry_out(self) -> RunOutcome:
-        """Search, and list the changes that do not fail the gate as a run lists what it only reports."""
+        """Carry out the search. Move the findings that do not fail the gate from ``findings`` to ``reported``."""
         outcome = super().carry_out()
         failing = [each for each in outcome.findings if not each.only_reported]
         return replace(

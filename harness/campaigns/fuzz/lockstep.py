@@ -42,7 +42,9 @@ def servers_of(tested: DockerOptions, against: str) -> tuple[DockerOptions, Dock
 
 
 class Lockstep(WatchedCluster):
-    """The tested cluster, and ``other``. Each plays a program with its own clients, which follow its own answers.
+    """Runs each program on the tested cluster and on ``other``, the cluster with the build of ``--against``.
+
+    Each cluster has its own clients, which derive their requests from that cluster's answers.
 
     Attributes:
         lacking: the fields of answers that one of the builds may lack.
@@ -56,17 +58,17 @@ class Lockstep(WatchedCluster):
 
     @property
     def sides(self) -> tuple[WatchedCluster, ...]:
-        """The tested cluster and the other one."""
+        """Both clusters: the tested one, and then the cluster of ``--against``."""
         return self._tested, self.other
 
     @property
     def breakdowns(self) -> list[Breakdown]:
-        """Those of the tested cluster, and then those of the other one."""
+        """The crashes and hangs of both clusters. Those of the ``--against`` cluster come last, with ``of_other``."""
         theirs = (Breakdown(crash and _of_other(crash), trace, True) for crash, trace, _ in self.other.breakdowns)
         return [*self._tested.breakdowns, *theirs]
 
     async def start(self, on_step: OnStep = ignore_step) -> None:
-        """Start both clusters. Each start ends before an error of either is raised, so that ``stop`` finds all."""
+        """Start both clusters. If one fails, wait for the other before raising, so that ``stop`` removes both."""
         starts = (self._tested.start(on_step), self.other.start())
         _raise_first(await asyncio.gather(*starts, return_exceptions=True))
 
@@ -107,7 +109,7 @@ class Lockstep(WatchedCluster):
             await side.end_programs()
 
     async def save_logs(self, folder: Path) -> None:
-        """Save the logs of the tested cluster, and those of the other one in a folder below them."""
+        """Save the tested cluster's logs in ``folder``, and those of the ``--against`` cluster in a subfolder."""
         await self._tested.save_logs(folder)
         await self.other.save_logs(folder / AGAINST)
 

@@ -57,7 +57,10 @@ class ShrinkPolicy:
         return self.is_round and not may_be_proved and not may_be_listed
 
     def deadline_for_breakdowns(self) -> float:
-        """Return when shrinking a crash or a hang must end. It goes on if a shorter program could be accepted."""
+        """Return when the shrinking of a crash or a hang must end.
+
+        There is no deadline if an entry of ``--known`` names such an anomaly, because it may match the shorter program.
+        """
         return math.inf if any(each.anomaly in (CRASH, STUCK) for each in self._in_force()) else self.deadline
 
     def _in_force(self) -> list[KnownAnomaly]:

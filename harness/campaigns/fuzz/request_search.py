@@ -27,7 +27,10 @@ _FREQUENT: Final = 0.1  # of the programs; a change that shows in more is avoide
 
 
 class RequestSearch(FuzzSearch):
-    """Draws programs of single requests, and groups what they show. ``ahead`` only saves time."""
+    """Draws programs of single requests, and groups their violations into findings.
+
+    With ``ahead``, another process draws the next batch meanwhile. That does not change the programs.
+    """
 
     ahead: DrawsAhead | None = None
 
@@ -86,9 +89,10 @@ class RequestSearch(FuzzSearch):
         return violations[:1] if is_stable else []
 
     def _examine(self, trace: Trace, violation: Violation, *, is_first: bool) -> bool:
-        """Count a violation for a finding, or shrink it into one. Return whether the program is stable.
+        """Count a violation for an existing finding, or shrink its program into a new finding.
 
-        A difference that follows another one may be its consequence. Shrinking tells: it then keeps both.
+        Return False if a difference between the builds does not repeat. A later difference in a program may only follow
+        from an earlier one; shrinking reveals that, because it then cannot remove the earlier one.
         """
         failure = self._finding(trace, violation)
         if not is_first and (self._follows(violation) or time.monotonic() > self._end):
@@ -112,7 +116,11 @@ class RequestSearch(FuzzSearch):
         )
 
     def _finding_for(self, trace: Trace, violation: Violation) -> FuzzFinding | None:
-        """Return the finding of the same change, or that of the same rule whose kinds the program has."""
+        """Return the existing finding to which a violation belongs; None if it needs a new one.
+
+        A change between builds belongs to the finding of the same change. A broken promise belongs to a like finding if
+        the program has all its kinds of steps, or if the search has enough like findings already.
+        """
         if violation.rule == CHANGE:
             findings = self.tally.result.findings
             return next((each for each in findings if each.violation.likeness == violation.likeness), None)
@@ -141,7 +149,10 @@ class RequestSearch(FuzzSearch):
         return earlier
 
     def _is_failing(self, program: Program, like: Violation, *, is_reliable: bool) -> tuple[Trace, Violation] | None:
-        """Run a reliable program once, and a second time only if it fails: only its steps decide its answers."""
+        """Return the trace and the violation if a program still fails like ``like``; otherwise None.
+
+        A reliable program must fail twice. One pass is enough to reject it, because only its steps decide its answers.
+        """
         if not is_reliable:
             return super()._is_failing(program, like, is_reliable=False)
         first, _ = self._failures(program, like, 1)
@@ -149,7 +160,10 @@ class RequestSearch(FuzzSearch):
 
 
 def _arranged(programs: Sequence[Program]) -> list[Program]:
-    """Return a batch in its order. The programs that wait begin early, so that the others can use that time."""
+    """Order a batch: first the programs that must run alone, then the rest.
+
+    Programs that wait for an event of the store begin early, so that the others can run during the wait.
+    """
     alone = [each for each in programs if each.kinds & ALONE]
     waiting = [each for each in programs if each.kinds & EVENTS.keys() and not each.kinds & ALONE]
     others = [each for each in programs if each.kinds.isdisjoint(EVENTS)]

@@ -47,7 +47,10 @@ _STILL_PD: Final = (
 
 
 class _StillCluster(WatchedCluster):
-    """A cluster whose regions change only on a program's order. Its breakdowns have their requests."""
+    """A cluster whose regions change only when a program asks for it.
+
+    Each crash or hang comes with the requests of the program that met it.
+    """
 
     def __init__(self, cluster: Cluster, lanes: RequestLanes) -> None:
         super().__init__(cluster, lanes)
@@ -85,7 +88,7 @@ class RequestSession(FuzzSession):
     _unproved_hangs = 0
 
     def carry_out(self, folder: Path, program: Program | None) -> FuzzResult:
-        """Do as ``FuzzSession`` does, but let no answer wake the harness in the middle of a store's work."""
+        """Carry out the session under batch scheduling, so that the harness does not preempt a store at each answer."""
         with batch_scheduling():
             return super().carry_out(folder, program)
 
@@ -105,7 +108,10 @@ class RequestSession(FuzzSession):
         return CrashTrials(breakdown, partial(self._side, is_other=breakdown.of_other), self._connect)
 
     async def _seek_program(self, breakdown: Breakdown, *, shrinks: bool) -> None:
-        """Let the search fail after a hang that no program repeats, unless it is the first and the search goes on."""
+        """Look for the program that causes a crash or a hang.
+
+        A hang that no program repeats fails the search. The first such hang is tolerated if the search can go on.
+        """
         before = sum(each.programs for each in self._result.findings)
         await super()._seek_program(breakdown, shrinks=shrinks)
         if breakdown.crash or self._stop.requested or sum(each.programs for each in self._result.findings) > before:
@@ -118,7 +124,11 @@ class RequestSession(FuzzSession):
         return not self._stop.requested and self._left_s() > _WORTH_A_CLUSTER_S and self._unproved_hangs <= 1
 
     async def _add_breakdown(self, finding: FuzzFinding) -> None:
-        """Try the program on the second build too, which may not have come so far in the search."""
+        """Record the finding of a crash or a hang. With ``--against``, first run its program on the unaffected build.
+
+        The search stops both clusters at the first breakdown, so that build may have the same bug without having met
+        it.
+        """
         first, second = self._watched.breakdowns[0], None
         if self._result.against and not self._stop.requested:
             trials = self._trials(first._replace(of_other=not first.of_other))
@@ -156,7 +166,7 @@ class RequestSession(FuzzSession):
         super()._record([each for each in traces if each and violations_in(each)])
 
     def _is_explained(self, breakdown: Breakdown) -> bool:
-        """Return whether no program is sought for a breakdown, also because an earlier cluster had the same."""
+        """Return whether a crash or a hang needs no search for its program, as when an earlier cluster had it too."""
         findings = self._result.findings
         if breakdown.crash:
             earlier = (each.listed_as().signature for each in findings if each.anomaly == CRASH)

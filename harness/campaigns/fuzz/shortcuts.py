@@ -39,7 +39,10 @@ def _shortest_with(program: Program, encounter: Hashable, depth: int) -> Program
 
 
 def _encounters(program: Program, depth: int) -> list[list[Hashable]]:
-    """Return for each request of a program how it meets each key in the model, its own key first."""
+    """Play a program against the model. For each request, return its shape with the state of each key that it meets.
+
+    The request's own key comes first.
+    """
     store = ModelStore()
     found: list[list[Hashable]] = []
 

@@ -1,4 +1,4 @@
-"""Chooses how long a round tests, from the time that is left, and that earlier rounds needed to start and stop."""
+"""Chooses how long a round tests, from the remaining time and from the overhead of earlier rounds."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _LONGEST_S: Final = 600  # even a very slow machine must get to other sorts
 def next_length_s(rounds: Sequence[Round]) -> int:
     """Return how long the next round must test, so that the usual overhead is a fifth of its time.
 
-    No round makes up for a slow start, and it takes two of these to lengthen the rounds. So a build or a pull does not.
+    The usual overhead is the low median. So one slow start, as after a build or a pull, does not lengthen the rounds.
     """
     if not rounds:
         return _FIRST_S

@@ -1,4 +1,4 @@
-"""Decides which sort draws the next round: first each sort once, and then by what each still reaches."""
+"""Decides which sort draws the next round: first each sort once, and then the sort furthest behind its share."""
 
 from __future__ import annotations
 
@@ -46,7 +46,10 @@ def _cost_s(sort: Sort, ended: Round) -> float:
 
 
 def _fruitful(rounds: Sequence[Round]) -> Counter[str]:
-    """Count each sort's rounds with a new anomaly. These are free, since a stall or crash leaves much untried."""
+    """Count each sort's rounds with a new anomaly.
+
+    These rounds do not count against the sort's share of the time, because a stall or a crash leaves much untried.
+    """
     seen: set[Key] = set()
     counts: Counter[str] = Counter()
     for each in rounds:

@@ -43,7 +43,7 @@ class DrawsAhead:
         self._expected: Order | None = None
 
     def draw(self, order: Order, following: Order) -> list[Program]:
-        """Return the programs of an order, and begin with those of the one that will probably follow."""
+        """Return the programs of ``order``, and let the child process draw those of ``following`` meanwhile."""
         self._child = self._child or Child.spawn(_serve, start_new_session=True)
         programs = None
         with contextlib.suppress(OSError, EOFError), self._child.connection.makefile("rwb") as stream:

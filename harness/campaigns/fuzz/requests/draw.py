@@ -145,7 +145,10 @@ def _curiosity(sketch: Sketch) -> int:
 
 
 def _between(sketch: Sketch, looks: int) -> None:
-    """Add what belongs to no client's script."""
+    """Draw the steps between the clients' turns, such as late requests, ticks, garbage collection and flashbacks.
+
+    ``looks`` is the chance, in percent, of a step that reads MVCC records.
+    """
     world, stream = sketch.world, sketch.stream
     if world.held and sketch.percent(10):
         _deliver(sketch)

@@ -1,4 +1,4 @@
-"""Has the programs of single requests sent to one cluster."""
+"""Runs programs of single requests on one cluster, through the Go process that sends them."""
 
 from __future__ import annotations
 
@@ -100,7 +100,10 @@ class RequestLanes(Lanes):
         return await self._sender.ask(lane, ask)
 
     def _keep(self, trace: Trace) -> None:
-        """Keep the requests of a program. Of its repetitions, the one that came furthest has the fatal request."""
+        """Store a trace as ``last_trace``, unless an earlier run of the same program got at least as far.
+
+        The run that got furthest contains the request that brought the store down.
+        """
         earlier = [self.last_trace] if self.last_trace and self.last_trace.program == trace.program else []
         self.last_trace = max([*earlier, trace], key=lambda each: sum(len(outcome.sent) for outcome in each.outcomes))
 

@@ -37,7 +37,10 @@ class Candidate(NamedTuple):
 
 
 class _Broad(msgspec.Struct, frozen=True):
-    """A situation with few details. It stands for a branch of TiKV, and outweighs the many that only combine some."""
+    """A coarse situation, which stands for one branch in TiKV's code.
+
+    ``rarest`` gives it more weight than the many detailed situations, which only combine such branches.
+    """
 
     call: str
     way: Hashable
@@ -132,7 +135,10 @@ def _meeting(request: Message, row: Row, ts: int) -> Hashable:
 
 
 def _depth(row: Row, ts: int) -> Hashable:
-    """Return roughly how many records lie above and below a read, and whether it stands at the end of a run of them."""
+    """Classify a read at ``ts`` by the key's records, in units of ``_MANY_RECORDS``.
+
+    The result says whether many are newer, how many units are older, and whether the read is exactly at a unit's end.
+    """
     above = sum(each.commit_ts > ts for each in row.writes)
     runs, rest = divmod(len(row.writes) - above, _MANY_RECORDS)
     return above >= _MANY_RECORDS, min(runs, 3), not rest and any(each.commit_ts == ts for each in row.writes)
@@ -153,7 +159,7 @@ def _newest(row: Row, ts: int) -> Hashable:
 
 
 def rarest(candidates: Sequence[Candidate], count: int) -> list[Program]:
-    """Return so many of the programs. Each next one adds most to the situations that the chosen ones have seldom."""
+    """Choose ``count`` programs greedily: each adds the most rarely reached situations for the cost of its requests."""
     chosen: list[Program] = []
     reached: Counter[Hashable] = Counter()
 

@@ -71,11 +71,11 @@ class Sketch:
         return self._numbers
 
     def percent(self, chance: int) -> bool:
-        """Return True in so many of a hundred cases."""
+        """Return True with a probability of ``chance`` percent."""
         return self.stream.chance(chance, 100)
 
     def may(self, kind: str, chance: int) -> bool:
-        """Return True in so many of a hundred cases, unless the program goes without this kind."""
+        """Return True with a probability of ``chance`` percent; never if the program goes without this kind of step."""
         return kind not in self.without and self.percent(chance)
 
     def flags(self, chances: Mapping[str, int], *fixed: str) -> str:
@@ -88,7 +88,7 @@ class Sketch:
         return self.stream.choice([flag for flag in flags if flag not in self.without] or [""])
 
     def fault(self, times: int = 1) -> str:
-        """Return the flag of a fault for a request, or mostly nothing."""
+        """Draw the flag of a fault for a request; usually an empty text. ``times`` multiplies the chance of a fault."""
         return self.one_of(*FAULTS) if self.percent(min(self._faults * times, 60)) else ""
 
     def some(self, keys: Collection[str]) -> str:
@@ -96,7 +96,7 @@ class Sketch:
         return "".join(sorted(self.stream.sample(sorted(keys), self.stream.between(1, len(keys)))))
 
     def moment(self) -> tuple[str, int]:
-        """Return a flag that names a timestamp of a transaction, and that transaction; the later ones more often."""
+        """Draw one timestamp of a transaction, mostly of a recent one. Return its flag and the client's number."""
         numbers = [number for number, client in self.world.clients.items() if not client.is_reader]
         if not numbers:
             return "", 0

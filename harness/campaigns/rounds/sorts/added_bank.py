@@ -23,7 +23,7 @@ class AddedBank(DeepRun):
     shortest_s = 60
 
     def can_draw(self, turn: Turn) -> bool:
-        """Take the round if the bank needs the time."""
+        """Offer a round if the bank would otherwise fall below its share of the time."""
         return needs_bank(turn)
 
     def draw(self, turn: Turn) -> Recipe:

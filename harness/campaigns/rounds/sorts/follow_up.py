@@ -63,7 +63,7 @@ class FollowUp(DeepRun):
         return has_room and bool(_rules_to_follow(turn))
 
     def draw(self, turn: Turn) -> Recipe:
-        """Draw the next variant for the first such rule, and note the attempt in the tally."""
+        """Draw the next variant for the first broken rule that has shown no harm, and note the attempt in the tally."""
         label, parent = _rules_to_follow(turn)[0]
         attempts = turn.tally.follow_ups.setdefault(label, [])
         exposure = _EXPOSURES.get(label.partition(" ")[0], _OF_REPLICAS)[len(attempts)]

@@ -27,7 +27,7 @@ class SingleRequests(Programs):
     shortest_s = 60  # most of the mutants that it finds take no longer
 
     def can_draw(self, turn: Turn) -> bool:
-        """Offer a round unless the user has chosen the load. The promises are those of the releases that we support."""
+        """Offer a round unless the user has chosen the load, or TiKV is older than the releases that we support."""
         return turn.may_choose_load and not is_older(version_in(turn.given), OLDEST)
 
     def draw(self, turn: Turn) -> Recipe:

@@ -182,7 +182,10 @@ def is_accepted(world: World, client: Client, keys: list[str], answer: Message |
 
 
 def _may_give_up(plan: Commit) -> bool:
-    """Return whether a transaction cannot have committed. An async one has as soon as all its keys are prewritten."""
+    """Return whether the client may roll its transaction back, because it certainly has not committed.
+
+    An async or one-phase commit may have succeeded once each key's prewrite has succeeded or is unanswered.
+    """
     return plan.state == "writing" and (not (plan.is_async or plan.is_one_phase) or not plan.missing <= plan.unanswered)
 
 

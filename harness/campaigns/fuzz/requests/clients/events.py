@@ -65,7 +65,7 @@ def _ask_feed(world: World, call: str, request: Message, at: str = FIRST) -> Pla
 
 
 def pause(world: World, *, lets_pd_pass: bool) -> Play[None]:
-    """End the stretch."""
+    """End the waiting lock requests and the current stretch. With ``lets_pd_pass``, wait until PD's time is past it."""
     yield from wake_all(world)
     yield from world.ask("pause", {"clock": world.clock + 1, "pass": lets_pd_pass})
 

@@ -109,7 +109,7 @@ def wake(world: World, client: Client, _step: Step | None = None) -> Play[None]:
 
 
 def wake_all(world: World) -> Play[None]:
-    """Let no lock wait any more."""
+    """Take the answer to each lock request that still waits in the store."""
     for client in world.clients.values():
         if client.waiting:
             yield from wake(world, client)

@@ -110,7 +110,7 @@ def records(world: World, step: Step) -> Play[None]:
 
 
 def read_records(world: World, keys: Collection[str]) -> Play[None]:
-    """Ask for the records of those of ``KEYS`` that are among ``keys``."""
+    """Ask for the MVCC records of each of ``keys``. Skip a key that is not in ``KEYS``."""
     for key in KEYS:
         if key in keys:
             yield from world.ask("MvccGetByKey", {"key": key}, key)

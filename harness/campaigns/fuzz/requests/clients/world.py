@@ -270,7 +270,7 @@ class World:
         return None if "lost" in flags else answer
 
     def tell(self, commit_ts: int) -> None:
-        """Record with the latest request that its client has told its user of a commit, or with 0 of a failure."""
+        """Note on the latest request what the client then reported to its user: ``commit_ts``, or 0 for a failure."""
         if self.sent:
             self.sent[-1] = replace(self.sent[-1], told=commit_ts)
 
