@@ -52,7 +52,10 @@ def _meant_names(word: str, names: Mapping[str, str], sets: Collection[str]) -> 
 
 
 def _read_phrase(phrase: str, names: Mapping[str, str], sets: Collection[str]) -> list[str]:
-    """Read one name, or a set with the names that hyphens take away from it."""
+    """Return the names that a phrase means, each with its sign; an empty list if it is unclear.
+
+    A phrase is one name, or a set and the names to exclude from it: ``all-clock`` gives ``all`` and ``-clock``.
+    """
     parts = phrase.removeprefix(MINUS).split(MINUS)
     if name := _spelled(parts, names):
         return [MINUS + name if phrase.startswith(MINUS) else name]
@@ -79,7 +82,10 @@ def _spelled(parts: list[str], names: Mapping[str, str]) -> str:
 
 
 def _may_be_typo(parts: list[str], name: str) -> bool:
-    """Return whether each part resembles that of the name. More text may reverse the meaning: noclock, clock-off."""
+    """Return whether the words between hyphens may be ``name`` with typing errors.
+
+    A further word or a much longer one is no typing error, because it may reverse the meaning: noclock, clock-off.
+    """
     right = name.split(MINUS) if len(parts) > 1 else [name]
     return len(parts) == len(right) and all(
         part[:1] == other[0] and abs(len(part) - len(other)) <= 2 and similar_name(part, [other])

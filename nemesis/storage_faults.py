@@ -23,12 +23,12 @@ class _StorageEffect(NodeEffect, frozen=True):
 
     @property
     def harm(self) -> Harm:
-        """None: a store must go on serving without its backups."""
+        """An empty harm, which excuses no stall: a store must go on serving without its backups."""
         return Harm()
 
     @property
     def lock_name(self) -> Resource:
-        """Only the storage: a kill does not wait for a test write."""
+        """The lock of the store's folder, and not of its node, so that a kill does not wait for a test write."""
         return self.resource
 
 

@@ -63,9 +63,9 @@ class FirstScreen:
         self._add("notice", name, text, least, most)
 
     def incident(self, name: str, text: str, most: int = 3, *, may_grow: bool = False) -> None:
-        """Add a paragraph on the leading incident or finding, as far as the lines for that last.
+        """Add a paragraph on the leading incident or finding. All such paragraphs share ``_INCIDENT_LINES`` lines.
 
-        With ``may_grow``, it gets one line more than ``most`` if the other paragraphs leave one.
+        It gets at most ``most`` lines; with ``may_grow``, one more if the other paragraphs leave one.
         """
         if lines := min(len(fit(text, _ROOM, most)), self._incident_lines_left()):
             self._add("incident", name, text, lines, lines + may_grow)

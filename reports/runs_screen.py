@@ -56,7 +56,7 @@ def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str)
 
 
 def _add_leading_run(screen: FirstScreen, name: str, outcome: RunOutcome) -> None:
-    """Explain the first run that has the exit code of all."""
+    """Add the explanation and the report of the run that decides the exit code of the command."""
     if outcome.findings:
         screen.incident("first", f"{name}: {outcome.headline}", 4)
         screen.incident("", outcome.summary, 4)

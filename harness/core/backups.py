@@ -43,7 +43,7 @@ def value_text(head: bytes, crc: int, size: int) -> str:
 
 
 def crc_and_size(value: str) -> tuple[int, int]:
-    """Return these two parts of a ``value_text``."""
+    """Return the CRC and the size that a ``value_text`` contains."""
     _, crc, size = value.rsplit("#", 2)
     return int(crc, 16), int(size)
 
@@ -110,7 +110,10 @@ class Paused(feed.Line):
 
 
 class Waited(feed.Line):
-    """After the faults, the checkpoint is still behind. It may stand for ``bound_ms`` without an ``obstacle``."""
+    """After the faults, the checkpoint of the log backup is still behind.
+
+    It may stand still for at most ``bound_ms``, unless an ``obstacle`` explains that.
+    """
 
     time_ns: int
     bound_ms: int
@@ -142,7 +145,7 @@ class Summed(feed.Line):
 
 
 class View(msgspec.Struct, array_like=True, frozen=True):
-    """All that the replicas on these stores have in a range."""
+    """The keys and values of a range, as the replicas on ``stores`` have all returned them."""
 
     start: str
     end: str

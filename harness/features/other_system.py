@@ -1,4 +1,4 @@
-"""Gives a system other than TiKV its turn among the features that change a check."""
+"""The feature through which a system other than TiKV changes the checkers and the results of a run."""
 
 from __future__ import annotations
 

@@ -25,7 +25,10 @@ class Importers(Protocol):
         ...
 
     def unclear_from(self, ops: Sequence[Op]) -> int | None:
-        """Return the time from which such a nemesis may have faults in force that its names do not show."""
+        """Return the time of a nemesis's first operation with an unclear meaning; None if there is none.
+
+        From then on, faults may be in force that ``faults_in`` does not return.
+        """
         ...
 
     def ends_fault(self, name: str, names: Sequence[str]) -> bool:

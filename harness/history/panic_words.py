@@ -90,9 +90,9 @@ def without_foreign_start(line: str) -> str:
 
 
 def is_further_panic(line: str) -> bool:
-    """Return whether a line after a panic has another one, which does not follow from the first.
+    """Return whether a line that follows a panic has a second, independent panic.
 
-    That holds only for TiKV, whose threads never unwind: the others cannot notice the first panic.
+    Only panics of TiKV count. Its threads never unwind, so one thread's panic cannot cause that of another.
     """
     return is_of_tikv(line) and _of_tikv(line).is_whole and _LOGGER_ENDED not in line
 

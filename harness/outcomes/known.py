@@ -48,7 +48,7 @@ class KnownEntry(msgspec.Struct):
         return printable(f'{found}, accepted by --only-new as "{self.entry.text}"{link}{seen}', LONGEST_EXAMPLE)
 
     def warning(self) -> str:
-        """Say which entry needs attention, and why; empty if it does not."""
+        """Return the entry's name followed by its ``problem``; empty if it has none."""
         return f"{self.name} {problem}" if (problem := self.problem()) else ""
 
     def problem(self) -> str:

@@ -68,7 +68,7 @@ class ListedFinding(NamedTuple):
 
     @property
     def label(self) -> str:
-        """The title for people. That of a program is its anomaly, and who is to blame unless that is TiKV."""
+        """The name that screens show. For a program: its anomaly, and the blamed component unless that is TiKV."""
         name = self.finding.name
         if signed := _OF_PROGRAM.fullmatch(self.finding.signature):
             return name if signed["blamed"] == "TiKV" else f"{name} by {signed['blamed']}"
@@ -100,7 +100,7 @@ def panic_place(sentence: str) -> str:
 
 
 def list_order(findings: Sequence[ListedFinding]) -> list[int]:
-    """Return the positions of the findings by status. Those of one anomaly stand together, the shortest first."""
+    """Return the indices of the findings, sorted by status, then by anomaly, then by the length of their programs."""
     groups = [(each.status, each.finding.name) for each in findings]
 
     def place(at: int) -> tuple[int, int, float]:

@@ -128,12 +128,12 @@ class NodeEffect(Effect, frozen=True):
 
     @property
     def resource(self) -> Resource:
-        """That resource of the node."""
+        """The pair of ``acts_on`` and the node."""
         return (self.acts_on, self.node)
 
     @property
     def lock_name(self) -> Resource | str:
-        """The node: its resources share one lock, because a restart also resets the others."""
+        """The node's name. All resources of a node share one lock, because a restart resets several of them."""
         return self.node
 
     @property

@@ -56,7 +56,10 @@ class Stepped(NodeEffect, frozen=True):
         return await faults.step_monotonic(self.node, _total_step_ns(after) - _total_step_ns(before))
 
     async def reset(self, faults: Faults, effects: Sequence[Effect]) -> Evidence:
-        """Restart the server if that gives it true time, because undoing a step that was never made would be a step."""
+        """Restore the clock after a crash of the harness: by a restart if that resets it, or else by a step back.
+
+        A restart is safer, because the journal may have a step that was never made.
+        """
         if not faults.restart_resets_clocks:
             return await self.change(faults, effects, [])
         await faults.kill(self.node)

@@ -25,7 +25,7 @@ _SCAN_S: Final = 3.0
 
 
 class Healing:
-    """One wait. It notes its result in ``record``."""
+    """Waits for the replicas of one range after one program, checks them, and notes the results in ``record``."""
 
     def __init__(self, ground: Ground, regions: RangeRegions, record: RangeProgram) -> None:
         self._ground = ground
@@ -68,7 +68,11 @@ class Healing:
         self._record.serving = [RemovedReplica(time, route.id, store, route.peers[store]) for store, route in serving]
 
     def _park(self, obstacles: list[str]) -> None:
-        """Keep the load away too: a truncated log would bring a snapshot, which can cure the replica."""
+        """Mark the range as parked, record why, and keep the clients away from it.
+
+        Their writes would truncate the log. The snapshot that follows could cure the stuck replica, and so hide the
+        bug.
+        """
         ground, record = self._ground, self._record
         ground.parked[record.range] = ground.clock.now()
         ground.resting.add(record.range)

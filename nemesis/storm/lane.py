@@ -22,7 +22,10 @@ _PAUSE_S: Final = 0.1
 async def run_range(
     ground: Ground, number: int, borders: Sequence[bytes], stream: Stream, program: Sequence[StormStep] | None
 ) -> NoReturn:
-    """Run ``program``, or else drawn ones, until the task is cancelled. That leaves no rule in the relay."""
+    """Run ``program`` on a range again and again, or drawn programs if it is None, until the task is cancelled.
+
+    The cancellation removes the range's rules from the relay.
+    """
     regions = RangeRegions(ground, borders)
     while not await regions.look():  # noqa: ASYNC110 (PD has no event for that)
         await asyncio.sleep(_PAUSE_S)

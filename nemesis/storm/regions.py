@@ -26,7 +26,9 @@ def roles_of(route: Route) -> dict[str, Role]:
 
 
 class RangeRegions:
-    """Follows the regions between the first and the last of ``borders``. The others are where its parts begin.
+    """Tracks and changes the regions of one range.
+
+    The first and the last of ``borders`` are the ends of the range; the inner borders divide it into its parts.
 
     Attributes:
         routes: the regions, as of the last ``look`` that covered the range.
@@ -58,7 +60,7 @@ class RangeRegions:
         return [(store, self._replicas.pop((at, store))) for at, store in sorted(self._replicas.keys() - current)]
 
     async def await_followers(self) -> None:
-        """Wait briefly until no replica is pending. After a split, each is until it has answered its new leader."""
+        """Wait briefly until no replica is pending. After a split, a replica is pending until it answers its leader."""
         await self._await((), lambda: not any(each.lags for each in self.routes), _FOLLOWERS_S)
 
     def of(self, part: str) -> Route:
@@ -84,7 +86,7 @@ class RangeRegions:
         )
 
     async def lead(self, store: str, part: str) -> str:
-        """Hand a region over."""
+        """Make ``store`` the leader of the region that has ``part``."""
         if roles_of(self.of(part)).get(store) != "voter":
             return f"{store} has no voter"
         return await self._carry_out(

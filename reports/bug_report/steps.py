@@ -43,7 +43,7 @@ def run_notes(spec: RunSpec) -> list[str]:
 
 
 def program_notes(options: Sequence[str], *, is_own_cluster: bool) -> list[str]:
-    """Return paragraphs on how to replace the servers that ``fuzz`` got by these words of its command."""
+    """Return paragraphs on how to replace the servers of a ``fuzz`` command. ``options`` has the command's words."""
     images = [word for before, word in pairwise(options) if before.removeprefix("--") in _IMAGES]
     return _server_notes(images, dict(pairwise(options)).get("--version", ""), is_own_cluster=is_own_cluster)
 

@@ -70,7 +70,7 @@ class Connection:
         return (await self.call("timestamp")).ts
 
     async def goes_on(self, pause_s: float) -> bool:
-        """Wait that long, unless the main phase ends. Return whether it still goes on."""
+        """Wait for ``pause_s`` seconds, or until the main phase ends. Return whether the main phase still goes on."""
         try:
             await asyncio.wait_for(self.main_is_over.wait(), pause_s)
         except TimeoutError:

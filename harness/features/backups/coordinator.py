@@ -134,7 +134,10 @@ class Coordinator:
             await asyncio.sleep(_TICK_S)
 
     async def _restore_all(self, bound_ms: int) -> None:
-        """Restore the state after the last operation. Without faults, each other call must succeed too."""
+        """After the faults, restore the final state, and then take an increment and a checksum, and ingest a file.
+
+        No fault is in force, so each call must succeed. Raises ``_GaveUp`` otherwise.
+        """
         restores = self._restores
         if not restores.has_backup:
             await _insist(partial(restores.back_up, is_increment=False), "take a backup after the faults")

@@ -32,7 +32,7 @@ class Ingests:
         self._numbers = itertools.count()
 
     async def run(self) -> None:
-        """Go on until the main phase is over."""
+        """Ingest one file after another until the main phase is over. A failed request does not end the loop."""
         while await self._connection.goes_on(_PAUSE_S):
             with contextlib.suppress(CallFailed):
                 await self.ingest()

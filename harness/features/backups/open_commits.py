@@ -25,7 +25,7 @@ class OpenCommits:
         self._above: dict[int, int] = {}  # by start_ts, a timestamp up to which it has not committed
 
     def lowest(self, ts: int) -> int:
-        """Return the highest timestamp, up to ``ts``, at which it is known for all transactions whether they count."""
+        """Return ``ts``, or a lower timestamp if a commit with an unknown outcome may lie at or before ``ts``."""
         self._follow()
         return min([ts, *self._above.values()])
 

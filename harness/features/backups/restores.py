@@ -47,7 +47,7 @@ class Restores:
         return self._chain > 0
 
     async def run(self) -> None:
-        """Go on until the main phase is over."""
+        """Repeat until the main phase is over: take backups, wait for the log, restore, and read the restored range."""
         connection = self._connection
         while True:
             for number in range(1 + self._draw.between(1, _MOST_INCREMENTS)):
