@@ -344,7 +344,11 @@ class DockerCluster(TikvCluster):
         notes = tuple if self._origin == "existing" else self.setup.notes
         save = partial(save_data, self.hosts.values(), self.layout.options)
         holdings = StoreHoldings(
-            self.api, self.hosts, self.servers.name_at, self.setup.leak_timers, shares_machine=self.shares_machine
+            self.api,
+            self.hosts,
+            self.servers.name_at,
+            self.setup.settings_of_stores,
+            shares_machine=self.shares_machine,
         )
         return msgspec.structs.replace(
             super().facilities(),

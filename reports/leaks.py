@@ -12,7 +12,7 @@ from markupsafe import Markup
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.leaks import HOLDINGS, read_usage
+from quorumquake.harness.core.leaks import HOLDINGS, USAGE
 from quorumquake.harness.core.text import listed, printable, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.usage import IN_BYTES, MEASURES, Usage
@@ -43,7 +43,7 @@ def leak_sections(results: Results, folder: RunFolder) -> list[Section]:
         return []
     samples: list[Usage] = []
     with contextlib.suppress(UsageError):  # the check has warned of it
-        samples = [each for each in read_usage(folder) if isinstance(each, Usage)]
+        samples = [each for each in USAGE.read(folder) if isinstance(each, Usage)]
     rows = [
         (holding.noun, listed(leaks.released.get(name, ["none"])), leaks.not_judged.get(name, "none"))
         for name, holding in HOLDINGS.items()

@@ -9,10 +9,9 @@ import msgspec
 
 from quorumquake.cluster.tikv.layout import plain_settings
 from quorumquake.cluster.tikv.releases import OLDEST, is_older, release_name
-from quorumquake.cluster.tikv.settings import as_lines, each_setting, laid_over, value_at
+from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.store_labels import describe_labels, labels_beside
 from quorumquake.cluster.tikv.store_setup import StoreSetup
-from quorumquake.cluster.tikv.timers import LeakTimers
 from quorumquake.harness.config.deployment import Deployment
 from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.text import count, escaped
@@ -55,11 +54,9 @@ class ClusterSetup(StoreSetup):
         longest = Timers(*map(max, zip(*map(msgspec.structs.astuple, each), strict=True)))
         return longest if all(one.resolved_ms for one in each) else msgspec.structs.replace(longest, resolved_ms=0)
 
-    def leak_timers(self) -> LeakTimers:
-        """Return the longest value of each timer."""
-        each = [super().leak_timers(), *(StoreSetup.leak_timers(self.of_node(node)) for node in self._own_settings())]
-        bounds_ms = {name: max(one.bounds_ms[name] for one in each) for name in each[0].bounds_ms}
-        return LeakTimers(bounds_ms, max(one.unsent_snapshot_ms for one in each))
+    def settings_of_stores(self) -> list[Table]:
+        """Return the settings that the stores share, and those of each server that has its own."""
+        return [self.store_settings(), *(self.of_node(node).store_settings() for node in self._own_settings())]
 
     def why_refused(self) -> str:
         """Return what TiKV would refuse in the settings of some store; empty if we know of nothing."""

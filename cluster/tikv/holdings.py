@@ -18,12 +18,13 @@ from quorumquake.cluster.api.probes import Answer
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.process_usage import seen_by, usage_of
 from quorumquake.cluster.tikv.layout import DATA
+from quorumquake.cluster.tikv.leak_timers import longest_leak_timers
 from quorumquake.cluster.tikv.meter import reachable_status_address
 from quorumquake.cluster.tikv.metrics_page import fetch_page
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo
 from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.replica_state import read_replica_state
-from quorumquake.cluster.tikv.timers import LeakTimers
+from quorumquake.cluster.tikv.settings import Table
 from quorumquake.harness.core import leaks
 from quorumquake.harness.core.leaks import HOLDINGS, Reading
 from quorumquake.harness.core.usage import Usage
@@ -71,7 +72,7 @@ class StoreHoldings:
         api: a client of PD.
         hosts: the nodes by name; stores may join.
         name_at: returns the name of the store at ``HOST:PORT``.
-        timers: returns those of the stores.
+        settings: returns those of the stores.
         shares_machine: whether the stores are processes of this machine.
     """
 
@@ -80,14 +81,14 @@ class StoreHoldings:
         api: PdApi,
         hosts: Mapping[str, Host],
         name_at: Callable[[str], str],
-        timers: Callable[[], LeakTimers],
+        settings: Callable[[], Sequence[Table]],
         *,
         shares_machine: bool,
     ) -> None:
         self._api = api
         self._hosts = hosts
         self._name_at = name_at
-        self._timers = functools.cache(timers)  # each call would build and parse the stores' files
+        self._timers = functools.cache(lambda: longest_leak_timers(settings()))  # that builds the stores' files
         self._shares_machine = shares_machine
 
     def bounds_ms(self) -> dict[str, int]:

@@ -7,10 +7,9 @@ harness adds only keys without which this machine or this run cannot work.
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
-from quorumquake.cluster.api.backups import FLUSH_MS, RESOLVE_MS
 from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.cluster.tikv import leases
 from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
@@ -22,8 +21,7 @@ from quorumquake.cluster.tikv.refused_settings import why_refused
 from quorumquake.cluster.tikv.release_notices import bug_notices, limit_notices, settings_against_bugs
 from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
-from quorumquake.cluster.tikv.storm_settings import storm_settings
-from quorumquake.cluster.tikv.timers import LeakTimers, leak_timers_of, timers_of
+from quorumquake.cluster.tikv.timers import timers_of
 from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, UNPERSISTED_LIMIT, can_vary, draw_settings
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
@@ -35,12 +33,7 @@ ONE_REPLICA: Final = (
     "max-replicas is 1, so each fault of a store takes its regions away: the run tests no replication, and may show "
     "too little"
 )
-_FOR_STORM: Final = "a storm needs these values instead of any others"
-_FOR_BACKUPS: Final = {
-    "log-backup.enable": True,
-    "log-backup.max-flush-interval": f"{FLUSH_MS}ms",
-    "log-backup.min-ts-interval": f"{RESOLVE_MS}ms",
-}
+_LONG_LIST: Final = 10  # settings
 _SMALLEST_INGESTED: Final = "server.snap-min-ingest-size"  # 2 MB by default, which is more than our regions have
 
 
@@ -58,8 +51,7 @@ class RunNeeds(NamedTuple):
         lost_store: PD must replace the replicas of a store meanwhile.
         later_version: the tag of a later release that will get the same settings; empty without an upgrade.
         only_new: no known bug may fail the run.
-        storm: regions will change many times a second.
-        backups: the stores will back up their keys.
+        of_checks: by the reason, a function from the chosen settings to those that a check needs instead.
     """
 
     stale_reads: bool = False
@@ -72,8 +64,7 @@ class RunNeeds(NamedTuple):
     lost_store: bool = False
     later_version: str = ""
     only_new: bool = False
-    storm: bool = False
-    backups: bool = False
+    of_checks: Mapping[str, Callable[[Table], dict[str, Any]]] = {}
 
 
 class StoreSetup:
@@ -136,9 +127,9 @@ class StoreSetup:
         """Return the timers that decide the bound for stalls."""
         return timers_of(self._chosen, self._fitted["pd"].settings)
 
-    def leak_timers(self) -> LeakTimers:
-        """Return the timers that decide the bounds for leaks, from the file that a store gets."""
-        return leak_timers_of(parse_toml(self.config("tikv").decode("utf-8-sig", "replace"), "the configuration"))
+    def store_settings(self) -> Table:
+        """Return the settings in the file that a store gets."""
+        return parse_toml(self.config("tikv").decode("utf-8-sig", "replace"), "the configuration")
 
     def serves_only_raw_keys(self) -> bool:
         """Return whether the stores refuse transactions."""
@@ -172,9 +163,8 @@ class StoreSetup:
             varies_log=has_short_log and self._needs.raft_faults,
             has_outages=self._needs.outages,
         )
-        if self._needs.storm:
-            fixed = storm_settings(self._chosen, self._needs.seed)
-            drawn = {key: each for key, each in drawn.items() if key not in fixed}
+        fixed = {key for settings in self._of_checks.values() for key in settings}
+        drawn = {key: each for key, each in drawn.items() if key not in fixed}
         if self._options.topology:
             drawn = {key: each for key, each in drawn.items() if not is_pool(key) or each >= FEWEST_THREADS}
         return as_lines({key: each for key, each in drawn.items() if can_vary(self.version, key)})
@@ -200,7 +190,7 @@ class StoreSetup:
         notes = [
             f"added to {file}, because {why}: {', '.join(as_lines(each))}"
             for why, each in self._additions.items()
-            if self._given or why != _FOR_STORM  # that list is long, and the report has it
+            if self._given or len(each) < _LONG_LIST  # the report has all
         ]
         notes += [f"{option} changes keys of {file}: {', '.join(each)}" for option, each in self.overridden().items()]
         pd_file = self._options.files_of("pd")
@@ -252,6 +242,10 @@ class StoreSetup:
         return not self._options.files_of("tikv") or (self._needs.only_new and self._lacks(UNPERSISTED_LIMIT))
 
     @property
+    def _of_checks(self) -> dict[str, dict[str, Any]]:
+        return {why: settings(self._chosen) for why, settings in self._needs.of_checks.items()}
+
+    @property
     def _additions(self) -> dict[str, dict[str, Any]]:
         """The settings that the run needs and the user's TiKV configuration lacks, grouped by the reason."""
         found: dict[str, dict[str, Any]] = {}
@@ -260,10 +254,7 @@ class StoreSetup:
             found["small snapshots would not be ingested as files"] = {_SMALLEST_INGESTED: "0KB"}
         if self._needs.lost_store:  # they depend on each other, so they also replace the user's values
             found["PD must replace a store's replicas within one outage"] = replacement_timers(self._chosen)
-        if self._needs.storm:
-            found[_FOR_STORM] = storm_settings(self._chosen, self._needs.seed)
-        if self._needs.backups:
-            found["--backups needs these values instead of any others"] = _FOR_BACKUPS
+        found |= self._of_checks
         if self._avoids_bugs:
             found |= settings_against_bugs(self.version) or settings_against_bugs(last)
         return found | self._additions_to_file() if self._options.files_of("tikv") else found

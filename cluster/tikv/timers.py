@@ -1,77 +1,37 @@
-"""Reads the timers that decide the bounds for stalls and for leaks from the settings of TiKV and PD."""
+"""Reads the timers that decide the bound for stalls from the settings of TiKV and PD."""
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from quorumquake.cluster.tikv.leases import milliseconds
 from quorumquake.cluster.tikv.settings import Table, value_at
-from quorumquake.harness.core import leaks
-from quorumquake.harness.core.stall_bound import MARGIN, Timers
+from quorumquake.harness.core.stall_bound import Timers
 
 _QUOTAS: Final = ("cpu-time", "write-bandwidth", "read-bandwidth")  # 0 turns each off
-_KEEPALIVE: Final = (("time", "10s"), ("timeout", "3s"))
-_CLEAN_TICKS: Final = "raftstore.clean-stale-ranges-tick"
-_NEVER_MS: Final = 365 * 24 * 3_600_000
-_GAUGES_MS: Final = 10_000  # a store refreshes its slowest gauges at this interval, which no setting changes
 
 
 def timers_of(tikv: Table, pd: Table) -> Timers:
     """Return the timers of servers with these settings."""
-    ticks = _number(tikv, "raftstore.raft-election-timeout-ticks", 10)
-    most_ticks = _number(tikv, "raftstore.raft-max-election-timeout-ticks", 2 * ticks)
+    ticks = positive_number(tikv, "raftstore.raft-election-timeout-ticks", 10)
+    most_ticks = positive_number(tikv, "raftstore.raft-max-election-timeout-ticks", 2 * ticks)
     has_resolved_ts = value_at(tikv, "resolved-ts.enable", default=True)
     has_quota = any(str(value_at(tikv, f"quota.foreground-{name}", 0)).strip("0.KMGiB ") for name in _QUOTAS)
     return Timers(
-        election_ms=most_ticks * _duration_ms(tikv, "raftstore.raft-base-tick-interval", "1s"),
-        heartbeat_ms=_duration_ms(tikv, "raftstore.pd-store-heartbeat-tick-interval", "10s"),
-        resolved_ms=_duration_ms(tikv, "resolved-ts.advance-ts-interval", "20s") if has_resolved_ts else 0,
-        pd_election_ms=1000 * _number(pd, "lease", 5) + 2 * _duration_ms(pd, "election-interval", "3s"),
-        throttle_ms=_duration_ms(tikv, "quota.max-delay-duration", "500ms") if has_quota else 0,
+        election_ms=most_ticks * duration_ms(tikv, "raftstore.raft-base-tick-interval", "1s"),
+        heartbeat_ms=duration_ms(tikv, "raftstore.pd-store-heartbeat-tick-interval", "10s"),
+        resolved_ms=duration_ms(tikv, "resolved-ts.advance-ts-interval", "20s") if has_resolved_ts else 0,
+        pd_election_ms=1000 * positive_number(pd, "lease", 5) + 2 * duration_ms(pd, "election-interval", "3s"),
+        throttle_ms=duration_ms(tikv, "quota.max-delay-duration", "500ms") if has_quota else 0,
     )
 
 
-class LeakTimers(NamedTuple):
-    """How long an idle store may keep each holding, and the age from which a snapshot that was never sent is one."""
-
-    bounds_ms: dict[str, int]
-    unsent_snapshot_ms: int
-
-
-def leak_timers_of(tikv: Table) -> LeakTimers:
-    """Return the timers of a store with these settings. docs/reference/leaks.md explains them."""
-
-    def of_raftstore(name: str, default: str) -> int:
-        return _duration_ms(tikv, f"raftstore.{name}", default)
-
-    check_ms = of_raftstore("peer-stale-state-check-interval", "5m")
-    own_ms = {
-        leaks.WAITING_LOCKS: _wait_ms(tikv, "wait-for-lock-timeout", 1000)
-        + _wait_ms(tikv, "wake-up-delay-duration", 20),
-        leaks.SNAPSHOT_FILES: of_raftstore("snap-mgr-gc-tick-interval", "1m"),
-        leaks.IMPORT_FILES: of_raftstore("cleanup-import-sst-interval", "10m"),
-        # A replica asks PD after the first two timers, and one such round may fail.
-        leaks.REPLICAS: 2 * (of_raftstore("max-leader-missing-duration", "2h") + check_ms) + check_ms,
-        # The gauge lags by one pass.
-        leaks.RANGES: 2 * of_raftstore("region-worker-tick-interval", "1s") * _number(tikv, _CLEAN_TICKS, 10),
-    }
-    vanished_client_ms = sum(_duration_ms(tikv, f"server.grpc-keepalive-{key}", usual) for key, usual in _KEEPALIVE)
-    bounds_ms = {name: MARGIN * (vanished_client_ms + _GAUGES_MS + own_ms.get(name, 0)) for name in leaks.HOLDINGS}
-    never = {name: _NEVER_MS for name, each in own_ms.items() if not each}  # an interval of 0 turns its tick off
-    return LeakTimers(bounds_ms | never, of_raftstore("snap-gc-timeout", "4h"))
-
-
-def _wait_ms(settings: Table, name: str, default_ms: int) -> int:
-    """Return a duration of pessimistic transactions, which may also be a number of milliseconds."""
-    value = value_at(settings, f"pessimistic-txn.{name}", default_ms)
-    return value if isinstance(value, int) else round(milliseconds(value))
-
-
-def _number(settings: Table, key: str, default: int) -> int:
+def positive_number(settings: Table, key: str, default: int) -> int:
     """Return a setting for which 0 means the default. A server refuses another type."""
     value = value_at(settings, key)
     return value if isinstance(value, int) and value > 0 else default
 
 
-def _duration_ms(settings: Table, key: str, default: str) -> int:
+def duration_ms(settings: Table, key: str, default: str) -> int:
+    """Return a setting that is a duration."""
     return round(milliseconds(value_at(settings, key, default)))

@@ -22,7 +22,7 @@ from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.command_options import OF_RULES, output_of
 from quorumquake.harness.config.given_options import read_options, with_typed
 from quorumquake.harness.config.option_types import DURATION, SEEDS
-from quorumquake.harness.config.options import ACCESS, CLIENT, KNOWN, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import ACCESS, ADVISORY, CLIENT, KNOWN, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.reach import ROWS, Reach, total_reach
@@ -234,7 +234,7 @@ def _common_options(gate: GateFile, typed: Mapping[str, Any]) -> dict[str, Any]:
     if gate.known:
         common |= read_options({"known": gate.known}, KNOWN)
     of_runs = ("out", "known", "only-new", "hosts", "trace-url", "deep", "no-keep-data", *OF_RULES, *ACCESS, *CLIENT)
-    of_runs += ("topology",)
+    of_runs += ("topology", *ADVISORY)
     return with_typed(common, {name: typed[name] for name in of_runs if name in typed})
 
 

@@ -23,7 +23,9 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageE
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.features.catalogue import recorded_checks
 from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, read_if_sound, write_whole
+from quorumquake.harness.recorded_check import AdvisoryCheck
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.reports.bug_report.announce import Announcer, say_wrapped
 from quorumquake.reports.bug_report.archive import ARCHIVE, pack_run
@@ -169,7 +171,10 @@ def _report_run(folder: Path, out: Path, announcer: Announcer, *, with_cluster_d
         raise UsageError("the run has no anomaly to report")
     hides_cluster = not spec.cluster_choice.owned and not with_cluster_details
     with _clean_copy(source, out, hides_cluster=hides_cluster) as copy:
-        copy.fill(invalid_epochs(results)[:REPORTED], has_broken_rule=bool(results.broken_rules()))
+        checks = recorded_checks()
+        with_findings = {each.check for each in results.advisories() if each.found}
+        leading = [each.record for each in checks if issubclass(each, AdvisoryCheck) and each.name in with_findings]
+        copy.fill(invalid_epochs(results)[:REPORTED], [each.record for each in checks], leading)
         return _write_from_copy(copy, spec, out, results, _description(source), announcer=announcer)
 
 

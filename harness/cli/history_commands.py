@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import signal
 import sys
@@ -26,6 +27,7 @@ from quorumquake.harness.cli.click_options import load
 from quorumquake.harness.config.command_options import CheckOptions, HistoryOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import options_of
+from quorumquake.harness.config.options import ADVISORY
 from quorumquake.harness.core.errors import (
     ENDED_EARLY,
     GAVE_UP,
@@ -82,7 +84,8 @@ def history_options(table: type[Options], typed: dict[str, Any]) -> Options:
 
 def check(targets: Sequence[str], typed: dict[str, Any]) -> ExitCode:
     """Check each run or history in turn, print its verdict, and return the worst exit code. Ctrl-C skips the rest."""
-    options = history_options(CheckOptions, typed)
+    advisory = {name: typed[name] for name in ADVISORY if name in typed}
+    options = dataclasses.replace(history_options(CheckOptions, typed), advisory=advisory)
     codes: list[ExitCode] = []
     with interrupt_on(signal.SIGTERM):
         for number, target in enumerate(targets, start=1):
@@ -167,9 +170,7 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _CheckMessag
     path = Path(target)
     if not path.exists():
         raise UsageError(f"there is no run or history at {target}")
-    failing = [
-        name for name, how in (("broken-rules", options.broken_rules), ("leaks", options.leaks)) if how == "fail"
-    ]
+    failing = [name for name, how in options.advisory.items() if how == "fail"]
     if failing and (EpochFolder.at(path) or not in_run_folder(path)):
         raise UsageError(f"--{failing[0]} fail needs the folder of a whole run, and {target} is none")
     if in_run_folder(path) or EpochFolder.at(path):
@@ -218,8 +219,7 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
         report,
         known,
         only_new=options.only_new,
-        broken_rules=options.broken_rules,
-        leaks=options.leaks,
+        advisory=options.advisory,
     )
     results.failure = before.failure  # the history does not show it
     error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP, NOT_UNDONE)) else ""
@@ -229,7 +229,7 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
         folder.write_json(folder.results, results)
     except EnvironmentFailure as failure:  # the folder may be read-only; the verdict is still printed
         error = str(failure)
-    has_own_terms = known is not None or options.only_new or options.broken_rules or options.leaks or options.model
+    has_own_terms = known is not None or options.only_new or options.advisory or options.model
     is_stale = bool(has_own_terms) or (results.valid, results.counts()) != (before.valid, before.counts())
     output = run_output(results, history, options, folder, target, is_report_stale=is_stale)
     return _CheckMessage(output=output, error=error, code=results.exit_code)

@@ -36,6 +36,7 @@ from quorumquake.harness.config.option_table import DOCKER, Group
 from quorumquake.harness.config.option_types import DATABASE, SEEDS, choice, text, whole_number
 from quorumquake.harness.config.options import (
     ACCESS,
+    ADVISORY,
     CERTIFICATES,
     CLIENT,
     HOSTS,
@@ -227,7 +228,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
 @cli.command()
 @click.argument("file", type=click.Path(path_type=Path))
 @takes(
-    {name: RUN[name] for name in ("deep", "only-new", *OF_RULES)},
+    {name: RUN[name] for name in ("deep", "only-new", *OF_RULES, *ADVISORY)},
     {"topology": SERVERS["topology"]},
     CLIENT,
     ACCESS,

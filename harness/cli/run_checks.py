@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from quorumquake.harness.check.parts import Checked
 from quorumquake.harness.check.stored_run import read_spec
@@ -38,8 +38,7 @@ def check_again(
     known: Sequence[KnownAnomaly] | None = None,
     *,
     only_new: bool = False,
-    broken_rules: str | None = None,
-    leaks: str | None = None,
+    advisory: Mapping[str, str] | None = None,
 ) -> tuple[Results, History]:
     """Check a stored run. For a long run, save the outcome of each epoch and print the progress.
 
@@ -50,8 +49,7 @@ def check_again(
         report: receives intermediate results.
         known: the anomalies that the user accepts; None keeps the run's own list.
         only_new: whether the user accepts the shipped findings, even if the run did not.
-        broken_rules: replaces the run's ``--broken-rules``.
-        leaks: replaces the run's ``--leaks``.
+        advisory: values for options such as ``broken-rules``, which replace the run's.
     """
     pace = Pace()
 
@@ -63,9 +61,7 @@ def check_again(
 
     models = options.model if options else ()
     deadline = search_deadline(options) if options else math.inf
-    check = check_of(
-        read_spec(folder), models, deadline, known, only_new=only_new, broken_rules=broken_rules, leaks=leaks
-    )
+    check = check_of(read_spec(folder), models, deadline, known, only_new=only_new, advisory=advisory)
     return check_run(check, folder, interrupted=interrupted, report=report, on_epoch=on_epoch)
 
 

@@ -15,7 +15,8 @@ from quorumquake.harness.core.generators import Modified, NextOp, each, later, p
 from quorumquake.harness.core.interfaces import Context, Generator, Workload
 from quorumquake.harness.core.record import Record, Writer
 from quorumquake.harness.core.time import MILLISECOND
-from quorumquake.harness.feature import Feature, Phase, Settings
+from quorumquake.harness.feature import Phase, Settings
+from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.tested_system import system_of
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
@@ -24,15 +25,13 @@ _POLL_NS: Final = 100 * MILLISECOND
 ClientContext = tuple[str, str, int, int]  # the file, the prefix, and the timestamps of a ``Recording``
 
 
-class RecordsCommits(Feature):
+class RecordsCommits(RecordedCheck):
     """Wraps each client's store, and limits garbage collection as ``recording`` says.
 
     Attributes:
-        option: turns the feature on.
         record_class: writes the entries.
     """
 
-    option: ClassVar[str]
     record_class: ClassVar[type[FeedRecord]] = FeedRecord
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
@@ -61,7 +60,7 @@ class RecordsCommits(Feature):
 
     def refuse(self, workload: Workload) -> None:
         """Refuse the runs whose commits cannot be recorded."""
-        spec, option = self.spec, self.option
+        spec, option = self.spec, f"--{self.switch}"
         system_of(spec).require_tikv(option)
         if not traits_of(workload).has_transactions:
             raise UsageError(f"{option} is for transactions, and the workload {spec.workload} has none")

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from quorumquake.harness.config.image_names import BUILD
 from quorumquake.harness.config.option_table import (
+    Group,
     check_option,
     docker_option,
     load_option,
@@ -28,7 +29,7 @@ from quorumquake.harness.config.option_types import (
     text,
     whole_number,
 )
-from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, Output
+from quorumquake.harness.config.options import ADVISORY, CLIENT, RUN, SERVERS, Output
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,10 +87,7 @@ class CheckOptions(HistoryOptions, DetailedOutput):
     )
     known: str | None = option(None, FILE, "TOML file with accepted anomalies. [default: those of the run]")
     only_new: bool = option(False, FLAG, "Accept the bugs that quorumquake has found before, even if the run did not.")
-    broken_rules: str | None = option(
-        None, choice("report", "fail"), "Whether a broken rule of TiKV fails a run. [default: as in the run]"
-    )
-    leaks: str | None = option(None, choice("report", "fail"), "Whether a leak fails a run. [default: as in the run]")
+    advisory: Mapping[str, str] = field(default_factory=dict)  # the typed options of ``ADVISORY``
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -183,7 +181,7 @@ ONLY_IN_ROUNDS: Final = (
         for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data", "backups")
     }
     | OF_RULES
-    | {"leaks": RUN["leaks"]}
+    | ADVISORY
     | SERVERS
 )
 FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
@@ -208,7 +206,9 @@ FIXED_IN_FUZZ: Final = {
 }
 TEST_DRIVER: Final = options_of(DriverTestOptions)
 BINARIES: Final = options_of(BinaryOptions)
-CHECK: Final = options_of(CheckOptions)
+CHECK: Final = options_of(CheckOptions) | {
+    name: replace(each.with_default("as in the run"), group=Group.GENERAL) for name, each in ADVISORY.items()
+}
 HISTORY: Final = options_of(HistoryOptions)
 OF_TABLES: Final = {"columns": HISTORY["columns"]}
 

@@ -293,3 +293,4 @@ ROUND_TRIPS: Final = OptionType(
 SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:8786", _scheduler)
 TRACE_URL: Final = OptionType("TEMPLATE", f"an http or https URL that contains {PLACEHOLDER}", _trace_url)
 TARGET: Final = OptionType("URL|asgi:MODULE:APP", "http://HOST:PORT or asgi:MODULE:APP", _target)
+REPORT_OR_FAIL: Final = choice("report", "fail")  # an option of a run with this type belongs to an advisory check

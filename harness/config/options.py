@@ -47,6 +47,7 @@ from quorumquake.harness.config.option_types import (
     PAIRS,
     RATE,
     READER,
+    REPORT_OR_FAIL,
     ROUND_TRIPS,
     SUBNET,
     TARGET,
@@ -309,13 +310,13 @@ class RunOptions:
     )
     broken_rules: str | None = check_option(
         None,
-        choice("report", "fail"),
+        REPORT_OR_FAIL,
         "Whether a broken rule in the messages between the stores fails the run. [default: report]",
         off=None,
     )
     leaks: str | None = check_option(
         None,
-        choice("report", "fail"),
+        REPORT_OR_FAIL,
         "Whether a store that keeps snapshots, requests, files or replicas fails the run. [default: report]",
         off=None,
     )
@@ -539,6 +540,7 @@ class Output:
 RUN: Final = options_of(RunOptions)
 SERVERS: Final = options_of(DockerOptions)
 OUTPUT: Final = options_of(Output)
+ADVISORY: Final = {name: each for name, each in RUN.items() if each.type is REPORT_OR_FAIL}
 OUT: Final = {"out": RUN["out"]}
 KEPT_DATA: Final = {"no-keep-data": RUN["no-keep-data"]}
 TRACES: Final = {"trace-url": RUN["trace-url"]}

@@ -8,7 +8,7 @@ import msgspec
 
 from quorumquake.harness.core.advisory import Advisory
 from quorumquake.harness.core.anomaly import Anomaly
-from quorumquake.harness.core.record import Folder, Record
+from quorumquake.harness.core.record import Record
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.usage import Usage
 
@@ -86,15 +86,6 @@ class Reading(msgspec.Struct, frozen=True, tag="reading", omit_defaults=True):
 
 Entry = Usage | Idle | Reading
 USAGE: Final = Record[Entry]("usage.jsonl", Entry)
-
-
-def read_usage(folder: Folder) -> list[Entry]:
-    """Return the entries; none if the run has no such file.
-
-    Raises:
-        UnusableRecord: the file is damaged. A lost reading of zero could look like a leak.
-    """
-    return list(USAGE.read(folder)) if USAGE.path(folder).exists() else []
 
 
 class Leaks(msgspec.Struct):

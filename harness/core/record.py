@@ -11,7 +11,7 @@ from codecs import BOM_UTF8
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, Self, TypeVar
 
 import msgspec
 
@@ -53,6 +53,10 @@ class Record(Generic[E]):
         """Return the path of the file, which need not exist."""
         return folder.path / self.name
 
+    def exists(self, folder: Folder | None, attachments: Mapping[str, list[bytes]]) -> bool:
+        """Return whether a run has the record: in its folder, or without one in ``History.attachments``."""
+        return self.name in attachments if folder is None else os.path.lexists(self.path(folder))
+
     def writer(self, folder: Folder) -> Writer[E]:
         """Return a writer for the file. A run without a folder needs ``Run.writer``."""
         return Writer(self.path(folder))
@@ -89,6 +93,21 @@ class Record(Generic[E]):
         if self.name not in attachments:
             raise UnusableRecord(f"the history was given without its {self.name}")
         return attachments[self.name]
+
+
+class BinaryRecord(NamedTuple):
+    """The declaration of a record that has a format and a reader of its own. In a long run, each epoch has a part."""
+
+    name: str
+
+    def paths(self, folder: Folder) -> list[Path]:
+        """Return the parts that exist."""
+        return [*folder.path.glob(self.name), *sorted(folder.path.glob(f"epochs/*/{self.name}"))]
+
+    def exists(self, folder: Folder | None, attachments: Mapping[str, list[bytes]]) -> bool:
+        """Return whether a run has any part. Such a record is never an attachment."""
+        del attachments
+        return folder is not None and bool(self.paths(folder))
 
 
 class Entries(Generic[E]):

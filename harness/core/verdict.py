@@ -229,6 +229,10 @@ class Results(msgspec.Struct):
         of_rules = [Advisory.of_rules(self.rules)] if self.rules else []
         return [*of_rules, *([self.leaks.advisory()] if self.leaks else []), *(self.advisory or ())]
 
+    def add_advisory(self, outcome: Advisory) -> None:
+        """Store the outcome of an advisory check."""
+        self.advisory = [*(self.advisory or ()), outcome]
+
     def take_advisories(self, other: Results) -> None:
         """Replace the outcomes of the advisory checks by those in ``other``."""
         self.rules, self.leaks, self.advisory = other.rules, other.leaks, other.advisory

@@ -7,19 +7,20 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.rules.checker import check_rules
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
-from quorumquake.harness.core.rules import BROKEN_RULE, RULE_CHECKER, BrokenRule, RuleResults
-from quorumquake.harness.core.text import count, printable
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
-from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.core.record import BinaryRecord
+from quorumquake.harness.core.rules import RULE_CHECKER, BrokenRule, RuleResults
+from quorumquake.harness.core.text import printable
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
-from quorumquake.harness.history.faults import with_faults
 from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.request_trace import RequestTrace
-from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.run_folder import MESSAGES, RunFolder
+from quorumquake.harness.recorded_check import AdvisoryCheck, ServerNeeds
 from quorumquake.nemesis.registry import beyond_assumptions
 from quorumquake.reports.rules import rule_sections
 
@@ -27,12 +28,21 @@ from quorumquake.reports.rules import rule_sections
 _NEED_SOUND_CLIENT: Final = ("one-commit-ts", "primary-decides", "safe-ts")
 
 
-class BrokenRules(Feature):
-    """Sets ``Results.rules``. Only with ``--broken-rules fail`` does it add a verdict."""
+class BrokenRules(AdvisoryCheck):
+    """Sets ``Results.rules``. The relay writes its record; see ``message_recording.py``."""
+
+    record = BinaryRecord(MESSAGES)
+    switch = "record-messages"
+    name = RULE_CHECKER
+    option = "broken-rules"
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
         return not spec.simulated or spec.broken_rules == "fail"
+
+    @staticmethod
+    def server_needs(options: RunOptions) -> ServerNeeds:
+        return ServerNeeds(setups=(Setup.RELAY,) if options.record_messages else ())
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
@@ -40,14 +50,9 @@ class BrokenRules(Feature):
         if spec.broken_rules == "fail" and not records:
             raise UsageError("--broken-rules fail needs --cluster docker, with --record-messages or the nemesis raft")
 
-    def amend(self, results: Results, case: CheckCase) -> Results:
-        if not case.is_whole or case.in_progress:
-            return results
+    def advise(self, results: Results, case: CheckCase) -> None:
         if case.folder and (rules := _check_record(case.folder, results.warnings)):
             results.rules = replace(rules, broken=[self._with_doubts(each, case) for each in rules.broken])
-        if self.spec.broken_rules == "fail":
-            results.verdicts.append(_verdict_on(results.rules or RuleResults(), case))
-        return results
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
@@ -74,24 +79,3 @@ def _check_record(folder: RunFolder, warnings: list[str]) -> RuleResults | None:
         crash = f"The check of the rules crashed: {type(error).__name__}: {printable(str(error))}."
         warnings.append(crash)
         return RuleResults(gaps=[crash])
-
-
-def _verdict_on(rules: RuleResults, case: CheckCase) -> Verdict:
-    """Return the verdict for ``--broken-rules fail``. It is unknown if nothing was checked."""
-    if not rules.checked and not rules.broken:
-        return Verdict(
-            RULE_CHECKER, "unknown", note="--broken-rules fail found no recorded messages that it could check"
-        )
-    anomalies = with_faults([Anomaly.of_rule(each) for each in rules.broken], case.history)
-    limits = {
-        f"{count(len(rules.left_out), 'rule')} not checked": rules.left_out,
-        "rules checked with gaps": rules.gaps,
-    }
-    return Verdict(
-        RULE_CHECKER,
-        valid=not anomalies,
-        anomalies=anomalies,
-        counts={BROKEN_RULE: len(anomalies)} if anomalies else {},
-        rest=True,
-        assumed=[phrase for phrase, applies in limits.items() if applies],
-    )

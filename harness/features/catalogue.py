@@ -34,6 +34,7 @@ from quorumquake.harness.features.settling.feature import Settling
 from quorumquake.harness.features.store_limits import StoreLimits
 from quorumquake.harness.features.storm.feature import StormRanges
 from quorumquake.harness.features.upgrade.feature import Upgrade
+from quorumquake.harness.recorded_check import RecordedCheck
 
 # The order decides the bytes of a seed, and the order of the verdicts: a later feature wraps the earlier ones.
 FEATURES: list[type[Feature]] = [
@@ -71,3 +72,8 @@ FEATURES: list[type[Feature]] = [
     BrokenRules,  # after LibraryBlame, whose excuses are for anomalies of the history
     Known,  # last, because it may label and accept the anomalies of all others
 ]
+
+
+def recorded_checks() -> list[type[RecordedCheck]]:
+    """Return the features that are checks with a record of their own."""
+    return [each for each in FEATURES if issubclass(each, RecordedCheck)]

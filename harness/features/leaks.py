@@ -13,13 +13,14 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
 from quorumquake.harness.core.interfaces import Section, Workload
-from quorumquake.harness.core.leaks import HOLDINGS, LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading, read_usage
+from quorumquake.harness.core.leaks import LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
-from quorumquake.harness.core.verdict import Leaks, Results, Verdict
-from quorumquake.harness.feature import CheckCase, Feature, Settings
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import CheckCase, Settings
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.recorded_check import AdvisoryCheck
 
 _SAMPLE_S: Final = 5.0
 _SAMPLES: Final = 1000  # a long run measures less often, and adds about this many samples whenever its length triples
@@ -28,8 +29,12 @@ _LONGEST_BOUND_MS: Final = 120_000  # a run does not wait for a longer one
 _PATIENCE: Final = 1.5  # times a bound, which begins again when a store gives a part back, or regions change
 
 
-class LeakWatch(Feature):
-    """Sets ``Results.leaks``. Only with ``--leaks fail`` does it add a verdict."""
+class LeakWatch(AdvisoryCheck):
+    """Measures the stores, and sets ``Results.leaks``."""
+
+    record = USAGE
+    name = LEAK_CHECKER
+    option = "leaks"
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)
@@ -123,38 +128,12 @@ class LeakWatch(Feature):
 
     # The check and the report.
 
-    def amend(self, results: Results, case: CheckCase) -> Results:
-        if not case.is_whole or case.in_progress:
-            return results
-        try:
-            if case.folder and (entries := read_usage(case.folder)):
-                results.leaks = judge_leaks(entries)
-        except UsageError as error:  # the verdict on the history stands without this record
-            results.warnings.append(f"No leak was judged: {error}.")
-        if self.spec.leaks == "fail":
-            results.verdicts.append(_verdict_on(results.leaks or Leaks()))
-        return results
+    def advise(self, results: Results, case: CheckCase) -> None:
+        if entries := list(USAGE.read(case.folder)):  # damage raises: a lost reading of zero could look like a leak
+            results.leaks = judge_leaks(entries)
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
         from quorumquake.reports.leaks import leak_sections  # noqa: PLC0415 (slow, and a check does not need it)
 
         return leak_sections(results, folder)
-
-
-def _verdict_on(leaks: Leaks) -> Verdict:
-    """Return the verdict for ``--leaks fail``. It is unknown if nothing was judged."""
-    if not leaks.released and not leaks.found:
-        why = next(iter(leaks.not_judged.values()), "the run has no record of its stores")
-        return Verdict(LEAK_CHECKER, "unknown", note=f"--leaks fail could judge nothing: {why}")
-    names = [each.name for each in leaks.found]
-    unjudged = leaks.not_judged.keys() - leaks.released.keys() - set(leaks.without_gauge)
-    unshown = [f"this release cannot show leaked {HOLDINGS[name].noun}" for name in leaks.without_gauge]
-    return Verdict(
-        LEAK_CHECKER,
-        valid=not names,
-        anomalies=leaks.found,
-        counts={name: names.count(name) for name in names},
-        rest=True,
-        assumed=["some leaks not judged"] * bool(unjudged) + unshown,
-    )

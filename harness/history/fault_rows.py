@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple
 
 
 class Setup(Enum):
-    """What a run sets up for some nemeses."""
+    """What a run sets up for some nemeses and checks."""
 
     PROXY = "a proxy between the clients and the servers"
     RELAY = "the relay between the stores, and settings that suit faults of its messages"
@@ -20,6 +20,7 @@ class Setup(Enum):
     IDLE_REGIONS = "idle regions, and timers that suit outages"
     SETTLING = "a comparison of the replicas after the faults"
     PROBES = "the probes that detect stalls"
+    BACKUP_FOLDER = "a folder that all stores share"
 
 
 class KindRow(NamedTuple):

@@ -29,9 +29,9 @@ from quorumquake.harness.config.option_types import MIXED, NONE
 from quorumquake.harness.config.options import UNNAMED_HOSTS, RunOptions
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
-from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.features.catalogue import recorded_checks
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import kind_row, needs_disks, needs_setup
 from quorumquake.harness.tested_system import SystemUnderTest, system_of
@@ -162,7 +162,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
         else:
             cluster = DockerCluster.new(servers, "", options.used_library, options.releases[1:])
         cluster.set_up_for(needs_of(options))
-        if options.backups:
+        if Setup.BACKUP_FOLDER in _setups_of_checks(options):
             cluster.backups.enable(shares_machine=cluster.shares_machine)
         cluster.memory.joining = int(needs_setup(options.nemesis, Setup.JOINING_STORE))
         if options.uses_library and not options.uses_raw and cluster.setup.serves_only_raw_keys():
@@ -170,9 +170,13 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     cluster.api.use_keys_of(Access.of(options))
     cluster.client_links.proxy = proxy
     cluster.needs_failpoints = needs_setup(options.nemesis, Setup.FAILPOINTS)
-    cluster.needs_relay = needs_setup(options.nemesis, Setup.RELAY) or options.record_messages
+    cluster.needs_relay = needs_setup(options.nemesis, Setup.RELAY) or Setup.RELAY in _setups_of_checks(options)
     cluster.keeps_drift = options.faults is not None
     return cluster.in_zones(zones)
+
+
+def _setups_of_checks(options: RunOptions) -> set[Setup]:
+    return {setup for check in recorded_checks() for setup in check.server_needs(options).setups}
 
 
 def needs_of(options: RunOptions) -> RunNeeds:
@@ -191,8 +195,11 @@ def needs_of(options: RunOptions) -> RunNeeds:
         raft_faults=needs_setup(options.nemesis, Setup.RELAY),
         outages=needs_setup(options.nemesis, Setup.IDLE_REGIONS),
         only_new=options.only_new,
-        storm=options.workload == STORM,
-        backups=options.backups,
+        of_checks={
+            why: settings
+            for check in recorded_checks()
+            for why, settings in check.server_needs(options).settings.items()
+        },
         later_version="".join(options.releases[1:]),
     )
 

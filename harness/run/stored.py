@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, ParamSpec
 
@@ -14,7 +14,7 @@ from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.options import ADVISORY, RunSpec
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.replaced import replaces, warn_replaced
 from quorumquake.harness.core.verdict import Results
@@ -39,8 +39,7 @@ def check_of(
     known: Sequence[KnownAnomaly] | None = None,
     *,
     only_new: bool = False,
-    broken_rules: str | None = None,
-    leaks: str | None = None,
+    advisory: Mapping[str, str] | None = None,
 ) -> Check:
     """Make the ``Check`` for the histories of a run.
 
@@ -50,10 +49,9 @@ def check_of(
         deadline: when searches give up, in seconds of ``time.process_time()``.
         known: the accepted anomalies; None: the entries that the spec has stored.
         only_new: whether to accept today's shipped findings, instead of those that the spec has stored, if any.
-        broken_rules: replaces the spec's ``--broken-rules``.
-        leaks: replaces the spec's ``--leaks``.
+        advisory: values for options such as ``broken-rules``, which replace the spec's.
     """
-    spec = dataclasses.replace(spec, broken_rules=broken_rules or spec.broken_rules, leaks=leaks or spec.leaks)
+    spec = dataclasses.replace(spec, **{ADVISORY[name].field: how for name, how in (advisory or {}).items()})
     spec = dataclasses.replace(spec, only_new=True, shipped=None) if only_new else spec
     spec = spec if known is None else dataclasses.replace(spec, accepted=tuple(known))
     return Check(features_of(spec), models, deadline)

@@ -1,4 +1,4 @@
-"""Copies the files of a run that may become public. A file that this module does not name stays behind."""
+"""Copies the files of a run that may become public. A file that neither this module nor a check names stays out."""
 
 from __future__ import annotations
 
@@ -14,22 +14,17 @@ from typing import Any, BinaryIO, Final
 import msgspec
 
 from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, RUN, RUNNING_CODE, TRACES, RunSpec
-from quorumquake.harness.core.backups import BACKUPS
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.leaders import LEADERS
-from quorumquake.harness.core.leaks import USAGE
 from quorumquake.harness.core.op import NEMESIS
-from quorumquake.harness.core.probes import PROBES
-from quorumquake.harness.core.storm_record import STORM_RECORD
+from quorumquake.harness.core.record import BinaryRecord, Record
 from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
-from quorumquake.harness.history.run_folder import MESSAGES, REQUESTS, SCENARIO, RunFolder, read_regular
+from quorumquake.harness.history.run_folder import REQUESTS, SCENARIO, RunFolder, read_regular
 from quorumquake.harness.outcomes.real_shrink import SHRUNK
 from quorumquake.reports.bug_report.redaction import lines_without_secrets, without_cluster_details, without_secrets
 
 SHRUNK_SCENARIO: Final = "shrunk.toml"
-_RECORDS: Final = (FEED, BACKUPS, PROBES, STORM_RECORD, USAGE)
 
 # These options say how to get into the user's systems, so placeholders replace their values.
 _OF_ACCESS: Final = {name: RUN[name].type.metavar for name in (*CERTIFICATES, *HOSTS, *KUBERNETES, *RUNNING_CODE)}
@@ -40,6 +35,7 @@ _PUBLIC_OF_STORE: Final = ("id", "address", "version")
 _LONGEST_LINE: Final = 16 << 20  # bytes
 _DAMAGE: Final = (EOFError, zlib.error, ValueError, TypeError, LookupError, RecursionError, UsageError)
 
+AnyRecord = Record[Any] | BinaryRecord
 Cleaner = Callable[[Path, BinaryIO], object]  # writes the public form of a file
 
 
@@ -61,10 +57,11 @@ class CleanCopy:
         self.left_out: dict[str, str] = {}
         self._source = source
 
-    def fill(self, epochs: Sequence[int], *, has_broken_rule: bool = False) -> None:
-        """Copy the files. Of a long run, copy only these epochs, but the messages of all.
+    def fill(self, epochs: Sequence[int], records: Sequence[AnyRecord] = (), leading: Sequence[AnyRecord] = ()) -> None:
+        """Copy the files. Of a long run, copy only these epochs, but the whole of each record.
 
-        The record of messages is large, so it comes last unless it shows a broken rule.
+        ``records`` are those of the checks. The binary ones are large, so they come last, unless they are among
+        ``leading``, which show a finding.
         """
         source = self._source
         self._copy(self._clean_spec, source.spec)
@@ -77,14 +74,12 @@ class CleanCopy:
             self._copy(self._clean_json, epoch.results)
             self._copy(_copy_unchanged, epoch.path / REQUESTS)
         self._copy(_copy_unchanged, source.requests)
-        messages = [] if self.hides_cluster else [source.messages, *sorted(source.epochs.glob(f"*/{MESSAGES}"))]
-        if has_broken_rule:
-            self._copy(_copy_unchanged, *messages)
         if not self.hides_cluster:
+            self._copy_records(leading)
             self._copy(self._clean_json, source.reach)
-            self._copy(self._clean_json_lines, *(record.path(source) for record in _RECORDS))
+            self._copy_records([each for each in records if isinstance(each, Record)])
             self._copy(_clean_log, *sorted(source.logs.glob("*.log")), source.clients)
-        self._copy(_copy_unchanged, *messages)
+            self._copy_records(records)
         if source.is_long:
             self.left_out["other epochs"] = "only the first ones with an anomaly are included"
         if source.data.is_dir():
@@ -103,6 +98,13 @@ class CleanCopy:
         """Add a small file that the run folder does not have."""
         (self.folder.path / name).write_text(without_secrets(text), encoding="utf-8")
         self.names.insert(0, name)
+
+    def _copy_records(self, records: Sequence[AnyRecord]) -> None:
+        for record in records:
+            if isinstance(record, Record):
+                self._copy(self._clean_json_lines, record.path(self._source))
+            else:
+                self._copy(_copy_unchanged, *record.paths(self._source))
 
     def _copy(self, clean: Cleaner, *paths: Path) -> None:
         for path in paths:

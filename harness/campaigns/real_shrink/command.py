@@ -10,13 +10,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.campaigns.real_shrink.search import OVERHEAD_S, Repeat, Variant, VariantSearch
 from quorumquake.harness.campaigns.real_shrink.suspicion import suspicion_of
 from quorumquake.harness.campaigns.real_shrink.variants import (
     VariantScenarios,
     keeps_times,
     options_in_docker,
+    options_that_fail,
     simpler_values,
 )
 from quorumquake.harness.check.findings import anomalies_by_sort, sort_of
@@ -69,10 +69,7 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
         raise UsageError(f"--save-scenario: there is no folder {save_scenario.parent}")
     of_runs = {name: typed[name] for name in CLIENT | SERVERS if name in typed}
     options = options_in_docker(spec, read_description(source), of_runs) | {"time-limit": length_s}
-    if anomaly.rule:  # a variant without Raft faults must record too, and its scenario must fail
-        options |= {"record-messages": True, "broken-rules": "fail"}
-    if failing := failing_option(anomaly.name):
-        options[failing] = "fail"
+    options |= options_that_fail(anomaly.name)
     scenarios = VariantScenarios(spec, options)
 
     history = history_of(check_of(spec), source)
@@ -115,7 +112,7 @@ def _finding_to_shrink(source: RunFolder, spec: RunSpec, results: Results) -> tu
     if results.stage != "judged":
         raise UsageError(f"the run {source.path} has no verdict; use `quorumquake check {source.path}` first")
     if not (findings := anomalies_by_sort(results)):
-        raise UsageError("the run has no anomaly and no broken rule")
+        raise UsageError("the run has no anomaly, and nothing that is only reported")
     return next(iter(findings.items()))
 
 

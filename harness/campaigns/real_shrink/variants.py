@@ -7,6 +7,7 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
+from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.campaigns.real_shrink.causes import FEW_KINDS
 from quorumquake.harness.campaigns.real_shrink.search import OptionValue, Variant
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
@@ -18,8 +19,10 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import StreamsChecks
 from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.features.catalogue import recorded_checks
 from quorumquake.harness.history.fault_table import TABLE, needs_disks
 from quorumquake.harness.outcomes.real_shrink import PROGRAM
+from quorumquake.harness.recorded_check import AdvisoryCheck
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.fault_planning import make_schedule, topology_of
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
@@ -31,12 +34,12 @@ from quorumquake.nemesis.schedule import Schedule, thinned
 from quorumquake.reports.run_facts import store_versions
 from quorumquake.workloads.parts.registry import make_workload
 
-# Only these options of a run reach its repeats. None of them can name a user's cluster, its hosts or its certificates.
+# Only these options of a run, and the switches of its checks, reach its repeats. None of them can name a user's
+# cluster, its hosts or its certificates.
 _INHERITED: Final = (
     *("seed", "concurrency", "rate", "workload-opt", "nemesis-interval", "lease-step", "upgrade-to"),
     *("locks", "commit", "read-from", "staleness", "value-size", "deep", "vary-settings", "api-version"),
-    *("model", "readback", "change-feed", "probes", "client-anomalies", "zones", "round-trips", "client-zone"),
-    *("record-messages", "backups"),
+    *("model", "readback", "client-anomalies", "zones", "round-trips", "client-zone"),
     *CLIENT,  # a stored run has only placeholders for commands
 )
 # The ways of transactions that ``mixed`` stands for, the plainest first.
@@ -70,7 +73,8 @@ def options_in_docker(spec: RunSpec, description: Any, typed: Mapping[str, Any])
     Raises:
         UsageError: the run does not say which release to start.
     """
-    options = {name: getattr(spec, RUN[name].field) for name in _INHERITED}
+    switches = [check.switch for check in recorded_checks() if check.switch]
+    options = {name: getattr(spec, RUN[name].field) for name in (*_INHERITED, *switches)}
     if spec.docker:
         options |= {name: getattr(spec.docker, option.field) for name, option in SERVERS.items()}
     else:
@@ -83,6 +87,17 @@ def options_in_docker(spec: RunSpec, description: Any, typed: Mapping[str, Any])
     if "version" not in options:
         raise UsageError("the stores of this run had no common release: name the one for Docker with --version")
     return options
+
+
+def options_that_fail(anomaly: str) -> dict[str, Any]:
+    """Return the options with which an advisory finding fails a repeat; none for other anomalies.
+
+    They include the switch of its check, because a fault may have turned that on, and a variant may lack the fault.
+    """
+    for check in recorded_checks():
+        if issubclass(check, AdvisoryCheck) and check.option == failing_option(anomaly):
+            return {check.option: "fail"} | ({check.switch: True} if check.switch else {})
+    return {}
 
 
 def _servers_like(description: Any, *, is_ours: bool) -> dict[str, Any]:

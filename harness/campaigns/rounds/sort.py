@@ -12,13 +12,13 @@ from quorumquake.harness.campaigns.rounds.guide import Guide
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.config.command_options import OF_RULES
-from quorumquake.harness.config.options import SERVERS
+from quorumquake.harness.config.options import ADVISORY, SERVERS
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.shipped import Trials
 from quorumquake.harness.run.plan import Plan
 
-_NOT_OF_LOAD: Final = {*SERVERS, *OF_RULES, "leaks", "client-anomalies", "known", "only-new", "no-keep-data"}
+_NOT_OF_LOAD: Final = {*SERVERS, *OF_RULES, *ADVISORY, "client-anomalies", "known", "only-new", "no-keep-data"}
 
 
 def leaves_load_open(given: Mapping[str, Any]) -> bool:

@@ -28,16 +28,23 @@ from quorumquake.harness.features.backups.open_commits import OpenCommits
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.recorded_check import ServerNeeds
 from quorumquake.nemesis.storage_faults import StorageFault
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
 _TASK: Final = "quorumquake"  # the name of the log backup, and of its service safe point
+_SETTINGS: Final = {
+    "log-backup.enable": True,
+    "log-backup.max-flush-interval": f"{FLUSH_MS}ms",
+    "log-backup.min-ts-interval": f"{RESOLVE_MS}ms",
+}
 
 
 class Backups(RecordsCommits):
     """Lets TiKV back up and restore the keys of the run. That adds no operation to the history."""
 
-    option = "--backups"
+    record = BACKUPS
+    switch = "backups"
     record_class = BackupRecord
     _coordinator: Coordinator | None = None  # only in the harness
 
@@ -50,6 +57,11 @@ class Backups(RecordsCommits):
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
         return AddedFaults((StorageFault.kind,) if options.backups else ())
+
+    @staticmethod
+    def server_needs(options: RunOptions) -> ServerNeeds:
+        settings = {"--backups needs these values instead of any others": lambda _: dict(_SETTINGS)}
+        return ServerNeeds(settings, (Setup.BACKUP_FOLDER,)) if options.backups else ServerNeeds()
 
     def notes(self) -> list[str]:
         return backup_bug_notes(self.spec.releases)
@@ -112,10 +124,8 @@ class Backups(RecordsCommits):
 
     # The check and the report.
 
-    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        if not case.is_whole or case.in_progress:  # the backups must not decide how the run goes on
-            return checkers
-        return [*checkers, BackupChecker(BACKUPS.read(case.folder), is_bank=traits_of(case.workload).kind is BANK)]
+    def judges(self, case: CheckCase) -> list[Checker]:
+        return [BackupChecker(BACKUPS.read(case.folder), is_bank=traits_of(case.workload).kind is BANK)]
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:

@@ -31,7 +31,8 @@ from quorumquake.workloads.parts.registry import prefix_of, traits_of
 class FeedWatch(RecordsCommits):
     """Follows the change feed with a client of its own. The feed adds no operation to the history."""
 
-    option = "--change-feed"
+    record = FEED
+    switch = "change-feed"
     _subscriber: Subscriber | None = None  # only in the harness
 
     # The plan.
@@ -96,11 +97,9 @@ class FeedWatch(RecordsCommits):
 
     # The check and the report.
 
-    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        if not case.is_whole or case.in_progress:  # the feed must not decide how the run goes on
-            return checkers
+    def judges(self, case: CheckCase) -> list[Checker]:
         total = self.spec.workload_options.get("total") if traits_of(case.workload).kind is BANK else None
-        return [*checkers, FeedChecker(FEED.read(case.folder, case.history.attachments), total)]
+        return [FeedChecker(FEED.read(case.folder, case.history.attachments), total)]
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:

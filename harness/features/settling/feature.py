@@ -22,7 +22,7 @@ from quorumquake.harness.core.probes import PROBES, Begin, Conditions, End
 from quorumquake.harness.core.settling import SweptLock
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import BackgroundTask, CheckCase, Feature, NemesisOps, Phase
+from quorumquake.harness.feature import BackgroundTask, CheckCase, NemesisOps, Phase
 from quorumquake.harness.features.settling.locks import LockProbe
 from quorumquake.harness.features.settling.prober import Prober
 from quorumquake.harness.features.settling.record import ProbeRecord
@@ -32,6 +32,7 @@ from quorumquake.harness.features.settling.watch import Watch
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.workloads.parts.registry import prefix_of
 
 
@@ -40,11 +41,15 @@ def _watches(spec: RunSpec) -> bool:
     return spec.probes or needs_setup(spec.nemesis, Setup.PROBES)
 
 
-class Settling(Feature):
+class Settling(RecordedCheck):
     """Probes the cluster. ``settle`` follows the final reads, so these still meet what the faults have left.
 
     If the probes themselves fail, the run goes on without them, and is unknown.
     """
+
+    record = PROBES
+    switch = "probes"
+    judges_in_progress = True
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -188,9 +193,7 @@ class Settling(Feature):
 
     # The check and the report.
 
-    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        if not case.is_whole:
-            return checkers
+    def judges(self, case: CheckCase) -> list[Checker]:
         own: list[Checker] = []
         # The runs of earlier versions have no probes.
         folder = case.folder
@@ -198,7 +201,7 @@ class Settling(Feature):
             own.append(ProgressChecker(PROBES.read(folder, case.history.attachments)))
         if SETTLE in case.history.f_names:
             own.append(Invariant(settling.NAME, settling.find_stuck_locks, settling.describe_settling))
-        return [*checkers, *own]
+        return own
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:

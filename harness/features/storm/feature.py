@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from quorumquake.checkers.progress.storm import StormChecker
@@ -13,7 +14,7 @@ from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS, RaftMess
 from quorumquake.cluster.api.region_orders import RegionOrders
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.given_options import cluster_in
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError, describe
 from quorumquake.harness.core.generators import any_of, at_times, on_nemesis, time_limit, unless
 from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
@@ -24,9 +25,10 @@ from quorumquake.harness.core.storm_record import STORM_RECORD
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
+from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, Settings
 from quorumquake.harness.history.fault_table import nemeses_where
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.recorded_check import RecordedCheck, ServerNeeds
 from quorumquake.harness.system.tuning import usable_cores
 from quorumquake.nemesis.client import Performed, carry_out
 from quorumquake.nemesis.schedule import Schedule
@@ -45,12 +47,14 @@ _LOOK_S: Final = 0.2
 _NEMESES: Final = nemeses_where(lambda row: row.fits_storm)
 
 
-class StormRanges(Feature):
+class StormRanges(RecordedCheck):
     """Runs all ranges as one operation of the nemesis, so the probes excuse what their faults cause.
 
     No other fault starts while a range is parked. If one stays parked for the bound, the main phase ends, and the
     operation ``settle`` judges all suspects without any fault.
     """
+
+    record = STORM_RECORD
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)
@@ -78,6 +82,15 @@ class StormRanges(Feature):
             "concurrency": ranges,
             "rate": ranges / 2,
         }
+
+    @staticmethod
+    def server_needs(options: RunOptions) -> ServerNeeds:
+        if options.workload != STORM:
+            return ServerNeeds()
+        from quorumquake.cluster.tikv.storm_settings import storm_settings  # noqa: PLC0415 (a check needs no cluster)
+
+        settings = partial(storm_settings, seed=options.seed if options.vary_settings else None)
+        return ServerNeeds({"a storm needs these values instead of any others": settings})
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
@@ -195,8 +208,8 @@ class StormRanges(Feature):
 
     # The check and the report.
 
-    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        return checkers if case.in_progress else [*checkers, StormChecker(case.folder)]
+    def judges(self, case: CheckCase) -> list[Checker]:
+        return [StormChecker(case.folder)]
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:

@@ -13,8 +13,8 @@ import pytest
 from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.process_usage import usage_of
 from quorumquake.cluster.tikv import holdings
+from quorumquake.cluster.tikv.leak_timers import leak_timers_of
 from quorumquake.cluster.tikv.pd_api import PdRegion, StoreInfo
-from quorumquake.cluster.tikv.timers import leak_timers_of
 from quorumquake.harness.core.leaks import HOLDINGS
 
 IDLE = (Path(__file__).parent / "metrics/idle.txt").read_text()
@@ -62,8 +62,8 @@ def read(tmp_path, monkeypatch):
             ),
         )
         hosts = {"kv1": SimpleNamespace(role="tikv", state=lambda: returning(ServerState("running", 1)))}
-        timers = leak_timers_of({"raftstore": {"snap-gc-timeout": "30s"}})
-        stores = holdings.StoreHoldings(api, hosts, lambda _: "kv1", lambda: timers, shares_machine=True)
+        settings = [{"raftstore": {"snap-gc-timeout": age}} for age in ("30s", "1s")]
+        stores = holdings.StoreHoldings(api, hosts, lambda _: "kv1", lambda: settings, shares_machine=True)
         return asyncio.run(stores.read(0, None, suspects))[0]
 
     return read

@@ -45,9 +45,9 @@ def run(original, tmp_path, monkeypatch):
     run = SimpleNamespace(folder=RunFolder(shutil.copytree(original.path, tmp_path / "run")), checker=mock.Mock())
     monkeypatch.setattr(broken_rules, "check_rules", run.checker)
 
-    def check(*found, in_progress=False, **options):
+    def check(*found, in_progress=False, broken_rules=None, **options):
         run.checker.return_value = rules_with(*found)
-        how = check_of(read_spec(run.folder), **options)
+        how = check_of(read_spec(run.folder), advisory=broken_rules and {"broken-rules": broken_rules}, **options)
         results, run.history = check_run(how, run.folder, in_progress=in_progress)
         run.folder.write_json(run.folder.results, results)
         return read_results(run.folder)

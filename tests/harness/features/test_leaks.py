@@ -19,7 +19,7 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.leaks import NO_GAUGE, USAGE, Reading, read_usage
+from quorumquake.harness.core.leaks import NO_GAUGE, USAGE, Reading
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
@@ -105,13 +105,13 @@ def original(tmp_path_factory):
     return folder
 
 
-def copy_with(original, path, entries, **options):
+def copy_with(original, path, entries, leaks=None, **options):
     """Return a checked copy of a simulated run that claims to be from Docker, and has these entries."""
     folder = RunFolder(shutil.copytree(original.path, path))
     USAGE.path(folder).write_bytes(
         entries if isinstance(entries, bytes) else msgspec.json.Encoder().encode_lines(entries)
     )
-    results, history = check_run(check_of(read_spec(folder), **options), folder)
+    results, history = check_run(check_of(read_spec(folder), advisory=leaks and {"leaks": leaks}, **options), folder)
     folder.write_json(folder.results, results)
     return running.Finished(folder, read_results(folder), history, ExitCode(results.exit_code), "", False)
 

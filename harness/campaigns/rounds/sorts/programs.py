@@ -12,7 +12,7 @@ from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.sort import Repeat, Sort, Turn
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round
 from quorumquake.harness.config.given_options import read_options
-from quorumquake.harness.config.options import RUN, SERVERS
+from quorumquake.harness.config.options import ADVISORY, RUN, SERVERS
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.nemesis.registry import names_of
@@ -74,9 +74,8 @@ def options_of_round(order: RoundOrder) -> dict[str, Any]:
     """Return the options of ``fuzz`` that the search has drawn, and those that the user has fixed."""
     recipe = order.recipe
     options = read_options({**recipe.options, "nemesis": recipe.nemeses}, RUN | SERVERS)
-    options |= order.without_rules().given
-    options["broken-rules"] = order.given.get("broken-rules", "report")
+    options |= {name: value for name, value in order.without_rules().given.items() if name not in ADVISORY}
+    options["broken-rules"] = order.given.get("broken-rules", "report")  # programs have no other advisory check
     options.pop("known", None)  # the order has its entries
     options.pop("no-keep-data", None)  # programs keep none
-    options.pop("leaks", None)  # nor do they settle the cluster
     return options | {"seed": recipe.seed, "time-limit": float(order.length_s), "without": recipe.without}
