@@ -42,9 +42,9 @@ from quorumquake.harness.config.command_options import (
 from quorumquake.harness.config.given_options import read_file, with_typed
 from quorumquake.harness.config.options import CERTIFICATES, CLIENT, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
-from quorumquake.harness.core.verdict import code_of
+from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.feature import sections_of
-from quorumquake.harness.features.catalogue import FEATURES
+from quorumquake.harness.features.catalogue import FEATURES, options_that_fail
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
@@ -313,6 +313,8 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
     spec = dataclasses.replace(
         spec, known="", accepted=(), only_new=False, trace_url=typed.get("trace-url", spec.trace_url)
     )
+    if target.suffix != ".toml":
+        spec = _failing_at_reported(spec, read_results(RunFolder.open(target)))
     for note in plan_run(spec).notes:
         say(note)
     found = load("campaigns.shrink").shrink(spec, say=paced_say())
@@ -322,6 +324,14 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
     file = save_scenario if save_scenario and save_scenario.is_file() else finished.folder.scenario
     say(f"repeat it with: quorumquake run --scenario {file}")
     return code
+
+
+def _failing_at_reported(spec: RunSpec, results: Results) -> RunSpec:
+    """Return a spec that fails at the first advisory finding, if the run has nothing else to shrink."""
+    if results.anomalies() or not (reported := results.only_reported()):
+        return spec
+    options = options_that_fail(reported[0].name)
+    return dataclasses.replace(spec, **{RUN[name].field: value for name, value in options.items()})
 
 
 def _compare_histories(before: RunFolder, finished: Finished, spec: RunSpec, *, details: bool) -> ExitCode:

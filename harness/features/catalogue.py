@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from typing import Any
+
+from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.feature import Feature
 from quorumquake.harness.features.backups.feature import Backups
 from quorumquake.harness.features.broken_rules import BrokenRules
@@ -34,7 +37,7 @@ from quorumquake.harness.features.settling.feature import Settling
 from quorumquake.harness.features.store_limits import StoreLimits
 from quorumquake.harness.features.storm.feature import StormRanges
 from quorumquake.harness.features.upgrade.feature import Upgrade
-from quorumquake.harness.recorded_check import RecordedCheck
+from quorumquake.harness.recorded_check import AdvisoryCheck, RecordedCheck
 
 # The order decides the bytes of a seed, and the order of the verdicts: a later feature wraps the earlier ones.
 FEATURES: list[type[Feature]] = [
@@ -77,3 +80,14 @@ FEATURES: list[type[Feature]] = [
 def recorded_checks() -> list[type[RecordedCheck]]:
     """Return the features that are checks with a record of their own."""
     return [each for each in FEATURES if issubclass(each, RecordedCheck)]
+
+
+def options_that_fail(anomaly: str) -> dict[str, Any]:
+    """Return the options with which an advisory finding fails a repeat; none for other anomalies.
+
+    They include the switch of its check, because a fault may have turned that on, and a variant may lack the fault.
+    """
+    for check in recorded_checks():
+        if issubclass(check, AdvisoryCheck) and check.option == failing_option(anomaly):
+            return {check.option: "fail"} | ({check.switch: True} if check.switch else {})
+    return {}

@@ -16,7 +16,6 @@ from quorumquake.harness.campaigns.real_shrink.variants import (
     VariantScenarios,
     keeps_times,
     options_in_docker,
-    options_that_fail,
     simpler_values,
 )
 from quorumquake.harness.check.findings import anomalies_by_sort, sort_of
@@ -30,6 +29,7 @@ from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.features.catalogue import options_that_fail
 from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History

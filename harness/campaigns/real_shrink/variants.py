@@ -7,7 +7,6 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
-from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.campaigns.real_shrink.causes import FEW_KINDS
 from quorumquake.harness.campaigns.real_shrink.search import OptionValue, Variant
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
@@ -22,7 +21,6 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.features.catalogue import recorded_checks
 from quorumquake.harness.history.fault_table import TABLE, needs_disks
 from quorumquake.harness.outcomes.real_shrink import PROGRAM
-from quorumquake.harness.recorded_check import AdvisoryCheck
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.fault_planning import make_schedule, topology_of
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
@@ -87,17 +85,6 @@ def options_in_docker(spec: RunSpec, description: Any, typed: Mapping[str, Any])
     if "version" not in options:
         raise UsageError("the stores of this run had no common release: name the one for Docker with --version")
     return options
-
-
-def options_that_fail(anomaly: str) -> dict[str, Any]:
-    """Return the options with which an advisory finding fails a repeat; none for other anomalies.
-
-    They include the switch of its check, because a fault may have turned that on, and a variant may lack the fault.
-    """
-    for check in recorded_checks():
-        if issubclass(check, AdvisoryCheck) and check.option == failing_option(anomaly):
-            return {check.option: "fail"} | ({check.switch: True} if check.switch else {})
-    return {}
 
 
 def _servers_like(description: Any, *, is_ours: bool) -> dict[str, Any]:
