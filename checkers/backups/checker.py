@@ -6,15 +6,15 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, TypeVar
 
-from quorumquake.checkers.backups.commits import Commits
 from quorumquake.checkers.backups.copies import CopyCheck
 from quorumquake.checkers.backups.log import LogCheck
+from quorumquake.checkers.backups.versions import Versions
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.feed.checker import thinned
 from quorumquake.checkers.feed.copy import balance_in
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.harness.core import backups
-from quorumquake.harness.core.feed import Attempt, Began, Complete, Stuck
+from quorumquake.harness.core.feed import Began, Complete, Stuck
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.record import Entries, UnusableRecord
 from quorumquake.harness.core.text import count, instant, printable
@@ -56,42 +56,42 @@ def judge(entries: Sequence[backups.Entry], *, is_bank: bool = False) -> Verdict
     if not (began := _all(Began, entries)):
         return Verdict(NAME, "unknown", note=stuck or "the coordinator of the backups never began")
     found = FoundAnomalies()
-    commits = Commits(began[0], entries)
-    if len(commits.txns) < len(_all(Attempt, entries)):
+    versions = Versions(began[0], entries)
+    if versions.is_ambiguous:
         return Verdict(NAME, "unknown", note="two transactions have the same start_ts, so their writes are unclear")
-    log = LogCheck(commits, entries, found)
-    copies = CopyCheck(commits, found)
+    log = LogCheck(versions, entries, found)
+    copies = CopyCheck(versions, found)
     for summed in _all(backups.Summed, entries):
         copies.check_sums(summed)
     for restored in _all(backups.Restored, entries):
         copies.check_restore(restored, log.missing)
     for read in _all(backups.Found, entries):
         copies.check_ingests(_all(backups.Ingested, entries), read)
-    doubt = stuck or _why_incomplete(entries, commits, log, copies)
-    details = _details(entries, commits, log, copies, is_bank=is_bank)
+    doubt = stuck or _why_incomplete(entries, versions, log, copies)
+    details = _details(entries, versions, log, copies, is_bank=is_bank)
     if not doubt and not found.counts:
         details[MEASURED] = _summary(details)
     return found.verdict(NAME, doubt, details=details)
 
 
-def _why_incomplete(entries: Sequence[backups.Entry], commits: Commits, log: LogCheck, copies: CopyCheck) -> str:
+def _why_incomplete(entries: Sequence[backups.Entry], versions: Versions, log: LogCheck, copies: CopyCheck) -> str:
     if not _all(Complete, entries) or not copies.judged["restore"]:
         return "the record of the backups ends before its last restore"
     if copies.unjudged:
         return f"{count(copies.unjudged, 'backup or restore', 'backups or restores')} depended on an unknown commit"
-    if not commits.versions:
+    if not versions.writes:
         return "no transaction committed, so the backups had nothing to save"
-    due = sum(each.commit_ts <= log.checkpoint for each in commits.versions)
+    due = sum(each.commit_ts <= log.checkpoint for each in versions.writes)
     return "" if 0 < due <= log.judged else "the checkpoints of the log backup did not cover all commits"
 
 
 def _details(
-    entries: Sequence[backups.Entry], commits: Commits, log: LogCheck, copies: CopyCheck, *, is_bank: bool
+    entries: Sequence[backups.Entry], versions: Versions, log: LogCheck, copies: CopyCheck, *, is_bank: bool
 ) -> dict[str, Any]:
     failures = _all(backups.Failed, entries)
     restores = sorted(_all(backups.Restored, entries), key=lambda each: each.ts)
     return {
-        "writes": len(commits.versions),
+        "writes": len(versions.writes),
         "judged_writes": log.judged,
         "missing_writes": len(log.missing),
         "stored_later": log.stored_later(),

@@ -7,8 +7,9 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import reduce
 from operator import xor
 
-from quorumquake.checkers.backups.commits import Commits, Version
 from quorumquake.checkers.backups.log import keys_text
+from quorumquake.checkers.backups.versions import Versions
+from quorumquake.checkers.commits import Write
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.feed.findings import shown
 from quorumquake.checkers.progress.checker import add_timed
@@ -25,8 +26,8 @@ class CopyCheck:
         unjudged: how many differ only in keys whose commits have no known outcome.
     """
 
-    def __init__(self, commits: Commits, found: FoundAnomalies) -> None:
-        self._commits = commits
+    def __init__(self, versions: Versions, found: FoundAnomalies) -> None:
+        self._versions = versions
         self._found = found
         self.judged: Counter[str] = Counter()
         self.unjudged = 0
@@ -36,9 +37,9 @@ class CopyCheck:
 
     def check_sums(self, summed: Summed) -> None:
         """Compare the checksum, the count and the size of each range of a backup, or of the coprocessor."""
-        commits = self._commits
-        values = commits.changes(summed.since, summed.ts) if summed.since else commits.state(summed.ts)
-        unclear = commits.unclear_keys(summed.ts, summed.since)
+        versions = self._versions
+        values = versions.changes(summed.since, summed.ts) if summed.since else versions.state(summed.ts)
+        unclear = versions.unclear_keys(summed.ts, summed.since)
         wrong = [(each, due) for each in summed.sums if (due := self._sum_of(values, each)) != _figures(each)]
         certain = [(each, due) for each, due in wrong if not any(each.start <= key < each.end for key in unclear)]
         if wrong and not certain:
@@ -59,17 +60,17 @@ class CopyCheck:
         crcs, total = [], 0
         for text, value in values.items():
             if within.start <= text < within.end:
-                key = (self._commits.began.prefix + text).encode("latin1")
+                key = (self._versions.began.prefix + text).encode("latin1")
                 crc, size = crc_and_size(value) if value != ABSENT else (crc64(key), 0)
                 crcs.append(crc)
                 total += len(key) + size
         return reduce(xor, crcs, 0), len(crcs), total
 
-    def check_restore(self, restored: Restored, missing: Iterable[Version]) -> None:
+    def check_restore(self, restored: Restored, missing: Iterable[Write]) -> None:
         """Compare each replica with the commits. The writes that are ``missing`` from the log are reported already."""
-        state = self._commits.state(restored.ts)
+        state = self._versions.state(restored.ts)
         reported = {each.key for each in missing if restored.since < each.commit_ts <= restored.ts}
-        unclear = self._commits.unclear_keys(restored.ts)
+        unclear = self._versions.unclear_keys(restored.ts)
         differences = [(view, key) for view in restored.views for key in _differences(view, state, reported)]
         certain = [(view, key) for view, key in differences if key not in unclear]
         if differences and not certain:

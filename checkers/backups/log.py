@@ -9,7 +9,8 @@ from itertools import chain
 from operator import attrgetter
 from typing import Final
 
-from quorumquake.checkers.backups.commits import COMMIT_TS, Commits, Version
+from quorumquake.checkers.backups.versions import Versions
+from quorumquake.checkers.commits import COMMIT_TS, Write
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.feed.findings import shown
 from quorumquake.checkers.progress.checker import add_timed
@@ -29,7 +30,7 @@ def keys_text(start: str, end: str) -> str:
 
 
 class LogCheck:
-    """Reads the entries of the log backup in their order. Creating it also completes and closes ``commits``.
+    """Reads the entries of the log backup in their order.
 
     Attributes:
         checkpoint: the last one that covered all keys.
@@ -38,12 +39,12 @@ class LogCheck:
         lags: at each tick, its time and how long ago PD gave out the oldest timestamp above the checkpoint.
     """
 
-    def __init__(self, commits: Commits, entries: Sequence[Entry], found: FoundAnomalies) -> None:
-        self._commits = commits
+    def __init__(self, versions: Versions, entries: Sequence[Entry], found: FoundAnomalies) -> None:
+        self._versions = versions
         self._found = found
-        self.checkpoint = commits.began.ts
+        self.checkpoint = versions.began.ts
         self.judged = 0
-        self.missing: list[Version] = []
+        self.missing: list[Write] = []
         self.lags: list[tuple[int, int]] = []
         self._stored: set[tuple[str, int]] = set()  # the key and start_ts of each commit record with its value
         self._lacks_value: set[tuple[str, int]] = set()
@@ -51,23 +52,15 @@ class LogCheck:
         self._files: dict[str, Sequence[StoredRow]] = {}
         self._overwritten: dict[tuple[str, int], str] = {}  # the file with which each write has vanished
         self._refuted: set[int] = set()  # the start_ts of each transaction with a reported row
-        self._due: list[Version] = []  # unjudged, although the checkpoint of some range has passed them
-        self._taken = 0  # of ``commits.versions``
+        self._due: list[Write] = []  # unjudged, although the checkpoint of some range has passed them
+        self._taken = 0  # of ``versions.writes``
         self._slowest: Span | None = None
         self._calm: list[Waited] = []
         self._ticks: list[Tick] = []
-        self._adopt([row for each in entries if isinstance(each, Flushed) for row in each.rows])
         handlers = {Flushed: self._store, Announced: self._announce, Waited: self._wait, Tick: self._tick}
         for entry in entries:
             if handle := handlers.get(type(entry)):
                 handle(entry)
-
-    def _adopt(self, rows: Sequence[StoredRow]) -> None:
-        long_values = {(row.key, row.start_ts): row.value for row in rows if row.kind == "value"}
-        for row in rows:
-            if row.kind != "value":
-                self._commits.adopt(row, row.value or long_values.get((row.key, row.start_ts), ABSENT))
-        self._commits.close()
 
     def _report(self, name: str, text: str, time_ns: int) -> None:
         add_timed(self._found, name, text, time_ns, time_ns)
@@ -115,18 +108,18 @@ class LogCheck:
         lost = {write for write in earlier if not self._has(write)}
         self._overwritten |= dict.fromkeys(lost, flush.file)
         unjudged_or_missing = {*self._due, *self.missing}
-        passed = (each for each in self._commits.versions[: self._taken] if (each.key, each.start_ts) in lost)
+        passed = (each for each in self._versions.writes[: self._taken] if (each.key, each.start_ts) in lost)
         again = [each for each in passed if each not in unjudged_or_missing]
         self._due += again
         self.judged -= len(again)
 
     def _fault_of(self, row: StoredRow) -> tuple[str, str] | None:
         """Return the anomaly of a row, and the objection. Long values of aborted transactions are no fault."""
-        txn = self._commits.txns.get(row.start_ts)
-        written = txn.writes.get(row.key) if txn else None
+        txn = self._versions.txns.get(row.start_ts)
+        written = txn.value_of(row.key) if txn else None
         if row.kind == "value":
             is_wrong = bool(txn and txn.commit_ts) and written not in (None, row.value)
-        elif row.commit_ts <= self._commits.began.ts or (txn and row.kind == "delete" and row.key in txn.optional):
+        elif row.commit_ts <= self._versions.began.ts or (txn and row.kind == "delete" and row.key in txn.optional):
             return None
         elif txn is None or written is None:
             return "log-backup-phantom-write", "no client wrote that"
@@ -143,11 +136,11 @@ class LogCheck:
 
     def _announce(self, announced: Announced) -> None:
         spans = announced.spans
-        versions = self._commits.versions
-        taken = max(self._taken, bisect_right(versions, max(span.ts for span in spans), key=COMMIT_TS))
-        waiting, self._due, self._taken = self._due + versions[self._taken : taken], [], taken
-        lacking: defaultdict[Span, list[Version]] = defaultdict(list)
-        lost: defaultdict[str, list[Version]] = defaultdict(list)
+        committed = self._versions.writes
+        taken = max(self._taken, bisect_right(committed, max(span.ts for span in spans), key=COMMIT_TS))
+        waiting, self._due, self._taken = self._due + committed[self._taken : taken], [], taken
+        lacking: defaultdict[Span, list[Write]] = defaultdict(list)
+        lost: defaultdict[str, list[Write]] = defaultdict(list)
         for version in waiting:
             span = spans[bisect_right(spans, version.key, key=attrgetter("start")) - 1]
             if version.commit_ts > span.ts or not span.start <= version.key < span.end:
@@ -166,7 +159,7 @@ class LogCheck:
             self.checkpoint = self._slowest.ts
             self._calm.clear()
 
-    def _report_missing(self, span: Span, writes: Sequence[Version], time_ns: int) -> None:
+    def _report_missing(self, span: Span, writes: Sequence[Write], time_ns: int) -> None:
         self.missing += writes
         first = writes[0]
         lack = " has its commit record there, but not its value" * ((first.key, first.start_ts) in self._lacks_value)
@@ -177,7 +170,7 @@ class LogCheck:
         )
         add_timed(self._found, MISSING, text, self.time_of(first.commit_ts), time_ns)
 
-    def _report_lost(self, file: str, writes: Sequence[Version], time_ns: int) -> None:
+    def _report_lost(self, file: str, writes: Sequence[Write], time_ns: int) -> None:
         """Name no store: the record does not say which ones wrote the file, and the region may have moved since."""
         self.missing += writes
         text = (

@@ -13,8 +13,9 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from typing import Any, Final, cast
 
-from quorumquake.checkers.feed.commits import COMMIT_TS, Commits, Write, report_missing
+from quorumquake.checkers.commits import COMMIT_TS, LAST_TS, Commits, Write
 from quorumquake.checkers.feed.copy import Copy
+from quorumquake.checkers.feed.deliveries import Deliveries, report_missing
 from quorumquake.checkers.feed.findings import Findings
 from quorumquake.checkers.feed.subscriptions import Progress, Subscription
 from quorumquake.checkers.invariants import MEASURED
@@ -30,7 +31,6 @@ from quorumquake.harness.system.tuning import no_garbage_collection
 NAME: Final = "change-feed"
 KEPT_NS: Final = 60 * SECOND  # three times as long as an operation may take
 POINTS: Final = 400  # of a curve in the report
-_LAST_TS: Final = 1 << 64
 
 
 class FeedChecker:
@@ -83,8 +83,9 @@ class _Reading:
         self.found = Findings()
         self.doubt = ""
         self._bank_total = bank_total
-        self._commits = Commits(self.found)
-        self._copy = Copy(feed.Began(_LAST_TS, {}, ""), self.found, None)  # until the first snapshot, it takes nothing
+        self._commits = Commits()
+        self._deliveries = Deliveries(self._commits, self.found)
+        self._copy = Copy(feed.Began(LAST_TS, {}, ""), self.found, None)  # until the first snapshot, it takes nothing
         self._progress = Progress(0)
         self._open: dict[int, Subscription] = {}
         self._closed: list[Subscription] = []  # those that have resolved a timestamp which is not judged yet
@@ -101,7 +102,7 @@ class _Reading:
     def read(self, entries: Iterable[feed.Entry]) -> None:
         handlers: dict[type, Callable[[Any], None]] = {
             feed.Attempt: self._attempt,
-            feed.Outcome: self._commits.conclude,
+            feed.Outcome: self._deliveries.conclude,
             feed.Read: self._read,
             feed.SafePoint: self._raise_safe_point,
             feed.Began: self._begin,
@@ -164,7 +165,7 @@ class _Reading:
         self._events += len(message.rows)
         for row in source.take(message.rows):
             if row.commit_ts > opened.checkpoint and opened.start <= row.key < opened.end:
-                self._commits.deliver(row, source)
+                self._deliveries.deliver(row, source)
                 if row.kind == "committed" and row.commit_ts > source.position and not opened.is_late:
                     self._copy.add_commit(row)
         if message.resolved_ts and source.is_initialized and message.resolved_ts > source.position:
@@ -201,7 +202,7 @@ class _Reading:
         writes = self._take_writes(resolved_ts)
         too_late = writes[: bisect_right(writes, self._copy.ts, key=COMMIT_TS)]
         self._counts["unjudged"] += len({write.start_ts for write in too_late})
-        self._copy.replay(resolved_ts, writes, self._commits.undecided())
+        self._copy.replay(resolved_ts, writes, self._commits.open_writes())
         self._closed = [source for source in self._closed if source.position > resolved_ts]
 
     def _take_writes(self, until_ts: int) -> list[Write]:
@@ -217,7 +218,7 @@ class _Reading:
         resolved_ts, slowest_key = self._progress.lowest()
         self._copy.add_resolved(resolved_ts, self._commits.now_ns)
         self._judge(resolved_ts)
-        beyond = self._take_writes(_LAST_TS)  # some ranges may have come further than the copy
+        beyond = self._take_writes(LAST_TS)  # some ranges may have come further than the copy
         self._counts["unjudged"] += len({write.start_ts for write in beyond})
         self.doubt = self.doubt or self._why_incomplete(resolved_ts, slowest_key)
         commits = self._commits.taken

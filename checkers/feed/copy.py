@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from bisect import bisect_left, bisect_right, insort
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.feed.commits import COMMIT_TS, Write
+from quorumquake.checkers.commits import COMMIT_TS, Write
 from quorumquake.checkers.feed.findings import Findings, shown
 from quorumquake.harness.core.feed import ABSENT, Began, Read, Row
 
@@ -96,9 +96,9 @@ class Copy:
         """Plan to count the money at the lowest resolved timestamp of all ranges."""
         self._looks.append(_Look(ts, time_ns))
 
-    def replay(self, until_ts: int, writes: list[Write], undecided: Mapping[tuple[str, str], Write]) -> None:
+    def replay(self, until_ts: int, writes: list[Write], undecided: Iterable[Write]) -> None:
         """Advance to a timestamp that all ranges have resolved. ``writes`` are the commits up to there, in order."""
-        self._undecided = undecided
+        self._undecided = {(write.key, write.value): write for write in undecided if write.value}
         for write in writes:
             if write.commit_ts > self.ts:
                 self._check_old_values(write)

@@ -4,76 +4,21 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from operator import attrgetter
-from typing import Final
+from collections.abc import Iterable, Iterator
 
-import msgspec
-
+from quorumquake.checkers.commits import COMMIT_TS, Commits, Write
 from quorumquake.checkers.feed.findings import Findings, shown
 from quorumquake.checkers.feed.subscriptions import Subscription
-from quorumquake.harness.core.feed import ABSENT, Attempt, Outcome, Row
-
-COMMIT_TS: Final = attrgetter("commit_ts")
+from quorumquake.harness.core.feed import ABSENT, Outcome, Row
 
 
-class Write(msgspec.Struct, gc=False):
-    """One key of a transaction.
+class Deliveries:
+    """Compares rows with a ledger. A transaction has committed if its client or the feed says so."""
 
-    Attributes:
-        commit_ts: 0 until ``Commits.take_until`` returns the write.
-        deliveries: the subscriptions that had it in time, each with the old value that it sent.
-    """
-
-    key: str
-    value: str
-    start_ts: int
-    time_ns: int
-    commit_ts: int = 0
-    deliveries: tuple[tuple[Subscription, str], ...] = ()
-
-    def __str__(self) -> str:
-        what = "delete" if self.value == ABSENT else "write"
-        committed = f", commit_ts {self.commit_ts}" if self.commit_ts else ""
-        return f"the {what} of key {self.key} (start_ts {self.start_ts}{committed})"
-
-
-class _Txn(msgspec.Struct, gc=False):
-    writes: dict[str, Write]
-    optional: Sequence[str] = ()
-    commit_ts: int = 0
-    has_failed: bool = False
-
-
-class Commits:
-    """The transactions that may still appear in the feed.
-
-    A transaction has committed if its client or the feed says so. All its writes are then due.
-
-    Attributes:
-        first_ts: that of the copy's first snapshot. The set-up began before it, and needs no ``Attempt``.
-        now_ns: the time in the record.
-        taken: the number of commits whose writes ``take_until`` has returned.
-    """
-
-    def __init__(self, found: Findings) -> None:
+    def __init__(self, commits: Commits, found: Findings) -> None:
+        self._commits = commits
+        self._txns = commits.txns
         self._found = found
-        self._txns: dict[int, _Txn] = {}  # by start_ts
-        self._taken_ts = 0
-        self.first_ts = 0
-        self.now_ns = 0
-        self.taken = 0
-
-    def attempt(self, attempt: Attempt) -> bool:
-        """Note what a transaction writes. Return False if another one has the same start_ts."""
-        start_ts = attempt.start_ts
-        if start_ts in self._txns:
-            return False
-        writes = {key: Write(key, value, start_ts, self.now_ns) for key, value in attempt.writes.items()}
-        for key in attempt.optional:
-            writes.pop(key, None)
-        self._txns[start_ts] = _Txn(writes, attempt.optional or ())
-        return True
 
     def conclude(self, outcome: Outcome) -> None:
         """Record the outcome that a client saw. The feed may already have sent the transaction."""
@@ -84,9 +29,10 @@ class Commits:
             name = "feed-wrong-write" if outcome.commit_ts else "feed-phantom-write"
             told = f"committed at {outcome.commit_ts}" if outcome.commit_ts else "failed"
             sent = f"the feed sent the transaction with start_ts {outcome.start_ts} as committed at {txn.commit_ts}"
-            self._found.report(name, outcome.start_ts, self.now_ns, f"{sent}, but its client saw that it {told}.")
-        txn.commit_ts = outcome.commit_ts
-        txn.has_failed = not outcome.commit_ts
+            self._found.report(
+                name, outcome.start_ts, self._commits.now_ns, f"{sent}, but its client saw that it {told}."
+            )
+        txn.end(outcome.commit_ts)
 
     def deliver(self, row: Row, source: Subscription) -> None:
         """Compare a commit that a subscription received with what its transaction wrote."""
@@ -111,13 +57,13 @@ class Commits:
 
     def _write_of_odd_row(self, row: Row, value: str, source: Subscription) -> Write | None:
         """Return the write that a row commits, and report it if there is none or the timestamp is wrong."""
-        if row.start_ts not in self._txns and row.commit_ts <= max(self._taken_ts, self.first_ts):
+        commits = self._commits
+        if row.start_ts not in self._txns and row.commit_ts <= max(commits.taken_ts, commits.first_ts):
             return None  # a repeat of a commit that was judged and forgotten
-        if row.start_ts < self.first_ts:
+        if row.start_ts < commits.first_ts:
             if row.kind == "commit":
                 return None
-            set_up = self._txns.setdefault(row.start_ts, _Txn({}))
-            set_up.writes.setdefault(row.key, Write(row.key, value, row.start_ts, self.now_ns))
+            commits.add_set_up(row.start_ts, row.key, value)
         txn = self._txns.get(row.start_ts)
         if txn is not None and txn.has_failed:
             self._report("feed-phantom-write", row, source, "but that transaction failed")
@@ -132,26 +78,7 @@ class Commits:
 
     def _report(self, name: str, row: Row, source: Subscription, objection: str) -> None:
         sent = f"{source} sent key {row.key} (start_ts {row.start_ts}) as committed at {row.commit_ts}"
-        self._found.report(name, row.start_ts, self.now_ns, f"{sent}, {objection}.")
-
-    def take_until(self, ts: int) -> list[Write]:
-        """Forget the transactions that ended up to ``ts``; return their writes after the first snapshot, in order."""
-        self._taken_ts = ts
-        taken: list[Write] = []
-        for start_ts, txn in [item for item in self._txns.items() if item[0] <= ts]:
-            if 0 < txn.commit_ts <= ts or txn.has_failed:
-                del self._txns[start_ts]
-            if self.first_ts < txn.commit_ts <= ts and txn.writes:
-                self.taken += 1
-                for write in txn.writes.values():
-                    write.commit_ts = txn.commit_ts
-                    taken.append(write)
-        return sorted(taken, key=COMMIT_TS)
-
-    def undecided(self) -> dict[tuple[str, str], Write]:
-        """Return the puts of which neither a client nor the feed knows the outcome, by key and value."""
-        txns = (txn for txn in self._txns.values() if not txn.commit_ts and not txn.has_failed)
-        return {(write.key, write.value): write for txn in txns for write in txn.writes.values() if write.value}
+        self._found.report(name, row.start_ts, self._commits.now_ns, f"{sent}, {objection}.")
 
 
 def report_missing(writes: list[Write], subscriptions: Iterable[Subscription], found: Findings) -> None:

@@ -1,0 +1,78 @@
+"""The data at each timestamp, by the ledger of commits.
+
+It forgets no transaction: an outcome can come long after its commit, and a restore can go to any timestamp.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterable
+
+from quorumquake.checkers.commits import COMMIT_TS, LAST_TS, Commits, Write
+from quorumquake.harness.core.backups import Entry, Flushed, Settled, StoredRow
+from quorumquake.harness.core.feed import ABSENT, Attempt, Began, Outcome
+
+
+class Versions:
+    """All transactions of a record, by the clients' entries and by what the stores said of the unknown outcomes.
+
+    Attributes:
+        writes: the committed ones after the first snapshot, oldest first.
+        is_ambiguous: whether two transactions have the same start_ts.
+    """
+
+    def __init__(self, began: Began, entries: Iterable[Entry]) -> None:
+        self.began = began
+        self.is_ambiguous = False
+        commits = Commits(began.ts)
+        rows: list[StoredRow] = []
+        for entry in entries:
+            match entry:
+                case Attempt():
+                    self.is_ambiguous |= not commits.attempt(entry)
+                case Outcome():
+                    commits.conclude(entry)
+                case Settled():
+                    commits.settle(entry)
+                case Flushed():
+                    rows += entry.rows
+        _adopt(commits, rows)
+        self.txns = commits.txns
+        self.writes = commits.writes_until(LAST_TS)
+        self._by_key: defaultdict[str, list[Write]] = defaultdict(list)
+        for write in self.writes:
+            self._by_key[write.key].append(write)
+        self._unclear = [txn for txn in self.txns.values() if txn.is_open or (txn.optional and txn.commit_ts)]
+
+    def changes(self, since: int, ts: int) -> dict[str, str]:
+        """Return the newest value at ``ts`` of each key that was written after ``since``, deletes included."""
+        first, last = (bisect_right(self.writes, each, key=COMMIT_TS) for each in (since, ts))
+        if last - first < len(self._by_key):
+            return {each.key: each.value for each in self.writes[first:last]}
+        newest = (each[at - 1] for each in self._by_key.values() if (at := bisect_right(each, ts, key=COMMIT_TS)))
+        return {each.key: each.value for each in newest if each.commit_ts > since}
+
+    def state(self, ts: int) -> dict[str, str]:
+        """Return the keys that have a value at ``ts``."""
+        return {key: value for key, value in (self.began.values | self.changes(0, ts)).items() if value != ABSENT}
+
+    def unclear_keys(self, ts: int, since: int = 0) -> set[str]:
+        """Return the keys whose value at ``ts`` is unknown. With ``since``, add those that an increment may have."""
+        keys: set[str] = set()
+        for txn in self._unclear:
+            if txn.is_open and txn.above < ts:
+                keys.update(txn.writes)
+            if since and (txn.above < ts if txn.is_open else since < txn.commit_ts <= ts):
+                keys.update(txn.optional)
+        return keys
+
+
+def _adopt(commits: Commits, rows: list[StoredRow]) -> None:
+    """Believe each commit record of the log if nothing else is known of its transaction."""
+    long_values = {(row.key, row.start_ts): row.value for row in rows if row.kind == "value"}
+    for row in (each for each in rows if each.kind != "value"):
+        if row.start_ts < commits.first_ts < row.commit_ts:
+            commits.add_set_up(row.start_ts, row.key, row.value or long_values.get((row.key, row.start_ts), ABSENT))
+        if (txn := commits.txns.get(row.start_ts)) and txn.is_open and row.commit_ts > txn.above:
+            txn.end(row.commit_ts)
