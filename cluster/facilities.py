@@ -117,7 +117,7 @@ class Holdings(Protocol):
     """Measures what the stores use and hold. ``time_ns`` is the time for the entries."""
 
     def bounds_ms(self) -> dict[str, int]:
-        """Return how long an idle store may keep each of ``leaks.HOLDINGS``."""
+        """Return how long an idle store may keep each holding."""
         ...
 
     async def usage(self, time_ns: int, may_read_disks: Callable[[], bool]) -> list[Usage]:

@@ -83,7 +83,7 @@ FAILPOINTS_SINCE: Final[Mapping[str, Firsts]] = {
     "resolved_ts_after_handle_change_log": ((8, 5, 6),),
     "region_apply_snap_before_write": ((9, 0, 0),),
 }
-# The gauges of leaks that came after ``OLDEST``.
+# The gauges of ``holdings.py`` that came after ``OLDEST``.
 GAUGES_SINCE: Final[Mapping[str, Firsts]] = {"tikv_cdc_grpc_connection_count": ((9, 0, 0),)}
 # This preview is older than the later patches of 8.5, although its number is higher.
 _EARLY_PREVIEW: Final = "9.0.0-beta.1"

@@ -14,6 +14,7 @@ from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
+from quorumquake.harness.check.findings import reported_findings
 from quorumquake.harness.check.known_file import draft_entries, read_known
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.whole_run import check_run
@@ -30,6 +31,7 @@ from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.reports.advisory import finding_sentence
+from quorumquake.reports.many_runs import reported_phrase
 from tests.support.leaks import BOUNDS_MS, reading, record
 from tests.support.relabelled_runs import edit_json
 
@@ -66,7 +68,7 @@ def watched(folder, held_at, *, unsettled=(), bounds_ms=BOUNDS_MS, stop_at=999):
         return loop.time()
 
     assert feature.join()
-    return loop.run_until_complete(main()), judge_leaks(read_usage(RunFolder(folder)))
+    return loop.run_until_complete(main()), judge_leaks(USAGE.read(RunFolder(folder)))
 
 
 @pytest.mark.parametrize("released_at", [0, 8])
@@ -219,3 +221,18 @@ def test_compare_shows_the_peaks_and_the_leaks_and_they_decide_nothing(original,
     assert "peak of memory 200 MB 200 MB" in said
     assert "leaked-snapshots 0 runs 1 run" in said
     assert codes[0] == codes[1]
+
+
+def test_a_long_run_keeps_its_leaks(tmp_path):
+    spec = make_spec("bank", seed=1, nemesis="none", time_limit=4, epoch_size=100, out=str(tmp_path / "runs"))
+    with mock.patch.object(running, "write_report"):
+        folder = running.run(plan_run(spec)).folder
+    edit_json(folder.spec, cluster="docker", client="client-go")
+    run = copy_with(folder, tmp_path / "run", record(LEAK))
+    assert run.folder.is_long
+    assert [each.name for each in run.results.only_reported()] == ["leaked-snapshots"]
+
+
+def test_a_gate_calls_a_leak_by_its_name(original, tmp_path):
+    (finding,) = reported_findings(copy_with(original, tmp_path / "run", record(LEAK)).results)
+    assert reported_phrase(finding).startswith("leaked-snapshots")

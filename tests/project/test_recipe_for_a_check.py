@@ -1,0 +1,84 @@
+"""The recipe for a check with its own record, followed in a copy of the tree. All commands then know it."""
+
+import json
+import shutil
+import zipfile
+from types import SimpleNamespace
+
+import pytest
+
+from tests.support.recipes import commands, copy_of_source, follow, lint, python, sections, steps
+
+pytestmark = pytest.mark.long
+
+SECTION = sections()["Add a check with its own record"]
+RUN, CHECK, SHRINK = commands(SECTION)
+FINDING = "pd-failover"
+
+
+@pytest.fixture(scope="module")
+def made(tmp_path_factory):
+    tree = copy_of_source(tmp_path_factory.mktemp("tree"))
+    follow(tree, SECTION)
+    done = python(tree, "-m", "quorumquake", *RUN, "--time-limit", "30")
+    assert done.returncode == 0, done.stdout + done.stderr
+    return SimpleNamespace(tree=tree, screen=done.stdout, folder=(tree / CHECK[1]).resolve())
+
+
+@pytest.fixture
+def folder(made, tmp_path):
+    return shutil.copytree(made.folder, tmp_path / "run")
+
+
+def command(made, *words, code):
+    done = python(made.tree, "-m", "quorumquake", *map(str, words))
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stdout
+
+
+def test_it_takes_four_files(made):
+    files = {name for name, _, _ in steps(SECTION)}
+    assert len(files) == 4
+    lint(made.tree, *files)
+
+
+def test_the_screen_and_the_report_have_the_finding(made):
+    assert f"{FINDING}; new, and only reported" in made.screen
+    page = (made.folder / "report.html").read_text()
+    assert all(words in page for words in ('href="#failovers"', 'id="failovers"', "PD changed its leader"))
+
+
+def test_the_json_has_it_and_it_fails_only_on_request(made, folder):
+    reported = json.loads(command(made, "check", folder, "--format", "json", code=0))
+    assert {each["name"] for outcome in reported["advisory"] for each in outcome["found"]} == {FINDING}
+    failed = json.loads(command(made, "check", folder, *CHECK[2:], "--format", "json", code=1))
+    assert {each["name"] for each in failed["anomalies"]} == {FINDING}
+
+
+def test_a_damaged_record_never_passes_when_it_must_decide(made, folder):
+    (folder / "failovers.jsonl").write_text("rubbish\n")
+    assert "failovers.jsonl is damaged" in " ".join(command(made, "check", folder, code=0).split())
+    command(made, "check", folder, *CHECK[2:], code=3)
+
+
+def test_the_drafted_entry_accepts_it(made, folder):
+    draft = command(made, "known", folder, code=0)
+    known = folder / "known.toml"
+    known.write_text(draft.replace('link = ""', 'link = "x"').replace('until = ""', 'until = "2999-01-01"'))
+    command(made, "check", folder, *CHECK[2:], "--known", known, code=0)
+
+
+def test_shrink_keeps_it_with_fewer_operations(made, folder):
+    command(made, SHRINK[0], folder, "--out", folder.parent / "shrunk", code=1)
+    shrunk = folder.parent / "shrunk" / "latest"
+    assert FINDING in (shrunk / "results.json").read_text()
+    assert (shrunk / "history.jsonl").stat().st_size < (folder / "history.jsonl").stat().st_size / 4
+
+
+def test_the_bug_report_has_it_and_its_record(made, folder):
+    spec = json.loads((folder / "spec.json").read_text())
+    (folder / "spec.json").write_text(json.dumps(spec | {"cluster": "docker", "client": "client-go"}))
+    command(made, "bug-report", folder, code=0)
+    assert "PD changed its leader" in " ".join((folder / "bug-report.md").read_text().split())
+    with zipfile.ZipFile(folder / "bug-report.zip") as archive:
+        assert any(name.endswith("failovers.jsonl") for name in archive.namelist())
