@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.checkers.commits import COMMIT_TS, Write
+from quorumquake.checkers.feed.deliveries import check_old_value
 from quorumquake.checkers.feed.findings import Findings, shown
 from quorumquake.harness.core.feed import ABSENT, Began, Read, Row
 
@@ -101,7 +102,8 @@ class Copy:
         self._undecided = {(write.key, write.value): write for write in undecided if write.value}
         for write in writes:
             if write.commit_ts > self.ts:
-                self._check_old_values(write)
+                check_old_value(write, self._versions.get(write.key, ABSENT), self._found, self._origin)
+                self._versions[write.key] = write.value
         steps = [*_take_until(self._changes, until_ts), *_take_until(self._looks, until_ts)]
         for step in sorted(steps, key=COMMIT_TS):  # stable, so a snapshot shows a commit at its own timestamp
             if type(step) is Row:
@@ -118,18 +120,6 @@ class Copy:
         if key not in self._values:
             insort(self._keys, key)
         self._values[key] = ABSENT if row.is_delete else row.value
-
-    def _check_old_values(self, write: Write) -> None:
-        before = self._versions.get(write.key, ABSENT)
-        self._versions[write.key] = write.value
-        for source, old_value in write.deliveries:
-            if old_value != before:
-                sentence = (
-                    f"{source} sent {write} with {shown(old_value)} as its old value, but the version before it has "
-                    f"{shown(before)}.{self._origin(write.key, old_value)}"
-                )
-                self._found.report("feed-wrong-old-value", write.start_ts, write.time_ns, sentence)
-                return
 
     def _compare(self, read: Read, time_ns: int) -> None:
         self.snapshots += 1

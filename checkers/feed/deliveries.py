@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from quorumquake.checkers.commits import COMMIT_TS, Commits, Write
 from quorumquake.checkers.feed.findings import Findings, shown
@@ -79,6 +79,20 @@ class Deliveries:
     def _report(self, name: str, row: Row, source: Subscription, objection: str) -> None:
         sent = f"{source} sent key {row.key} (start_ts {row.start_ts}) as committed at {row.commit_ts}"
         self._found.report(name, row.start_ts, self._commits.now_ns, f"{sent}, {objection}.")
+
+
+def check_old_value(
+    write: Write, before: str, found: Findings, origin: Callable[[str, str], str] = lambda _key, _value: ""
+) -> None:
+    """Report a write that came with another old value than ``before``. ``origin`` may add a sentence on that value."""
+    for source, old_value in write.deliveries:
+        if old_value != before:
+            sentence = (
+                f"{source} sent {write} with {shown(old_value)} as its old value, but the version before it has "
+                f"{shown(before)}.{origin(write.key, old_value)}"
+            )
+            found.report("feed-wrong-old-value", write.start_ts, write.time_ns, sentence)
+            return
 
 
 def report_missing(writes: list[Write], subscriptions: Iterable[Subscription], found: Findings) -> None:

@@ -27,7 +27,9 @@ class Subscription:
         self._waiting: list[Row] = []  # commits and rollbacks whose prewrite the scan may still send
 
     def __str__(self) -> str:
-        return f"subscription {self.opened.subscription} (region {self.opened.region} on {self.opened.store})"
+        opened = self.opened
+        where = f" (region {opened.region} on {opened.store})" if opened.store else ""
+        return f"subscription {opened.subscription}{where}"
 
     def take(self, rows: list[Row]) -> list[Row]:
         """Return the commits that these rows complete. One without a prewrite keeps the kind ``commit``."""

@@ -65,6 +65,8 @@ class Violation(msgspec.Struct, frozen=True):
         explanation: in a sentence or two.
         by_library: whether the requests show that client-go gave the wrong answer, and not TiKV.
         about: what else two violations of single requests must share to be one: a build, a change or a cause.
+        former_rule: the name that an earlier release gave this violation, if it was another. Entries of ``--known``
+            and stored searches may have that name.
     """
 
     rule: str
@@ -72,11 +74,12 @@ class Violation(msgspec.Struct, frozen=True):
     explanation: str
     by_library: bool = False
     about: str = ""
+    former_rule: str = ""
 
     @property
     def likeness(self) -> tuple[str, bool, str]:
         """What stays the same while its program shrinks."""
-        return self.rule, self.by_library, self.about
+        return self.former_rule or self.rule, self.by_library, self.about
 
     @property
     def needs_repeats(self) -> bool:

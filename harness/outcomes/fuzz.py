@@ -75,6 +75,16 @@ class FuzzFinding(msgspec.Struct):
             self.signature = f"{CHANGE} in {self.violation.about}"
 
     @property
+    def names(self) -> list[str]:
+        """The names by which ``--known`` can accept it: that of its anomaly, and that in an earlier release."""
+        former = self.violation.former_rule
+        return [self.anomaly, former] if former and self.anomaly == self.violation.rule else [self.anomaly]
+
+    def is_described_by(self, entry: KnownAnomaly) -> bool:
+        """Whether an entry of ``--known`` matches the signature, under one of the ``names``."""
+        return any(entry.describes(name, self.signature.replace(self.anomaly, name, 1)) for name in self.names)
+
+    @property
     def frequency(self) -> str:
         """A phrase that says in how many repetitions and programs the finding showed."""
         programs = f"in {count(self.programs, 'program')}"
@@ -229,7 +239,7 @@ class FuzzResult(msgspec.Struct):
             described = [
                 each
                 for each in self.findings
-                if entry.describes(each.anomaly, each.signature)
+                if each.is_described_by(entry)
                 or (each.anomaly == CRASH and entry.describes(CRASH, as_in_a_run(each.violation.explanation)))
             ]
             crashes = [each for each in self.loose_crashes() if entry.describes(CRASH, as_in_a_run(each))]

@@ -40,11 +40,11 @@ class ShrinkPolicy:
             return True
         # Each signature begins with its anomaly. A ``wrong-retry`` may shrink to another anomaly.
         is_final = failure.anomaly == failure.violation.rule
-        return is_final and any(each.describes(failure.anomaly, failure.anomaly) for each in self._in_force())
+        return is_final and any(each.describes(name, name) for each in self._in_force() for name in failure.names)
 
     def accepts(self, finding: FuzzFinding) -> bool:
         """Return whether an entry of ``--known`` accepts a finding with its present signature."""
-        return any(each.describes(finding.anomaly, finding.signature) for each in self._in_force())
+        return any(map(finding.is_described_by, self._in_force()))
 
     def accepts_crash(self, crash: ServerExit) -> bool:
         """Return whether an entry of ``--known`` accepts a crash by its panic, so that no program is sought."""
@@ -53,7 +53,7 @@ class ShrinkPolicy:
     def may_hurry(self, failure: FuzzFinding) -> bool:
         """Return whether a round may skip shrinking to save time: only if no shorter program could be accepted."""
         may_be_proved = self.only_new and failure.recognised is not None
-        may_be_listed = any(each.anomaly in (failure.anomaly, failure.violation.rule) for each in self._in_force())
+        may_be_listed = any(each.anomaly in (*failure.names, failure.violation.rule) for each in self._in_force())
         return self.is_round and not may_be_proved and not may_be_listed
 
     def deadline_for_breakdowns(self) -> float:

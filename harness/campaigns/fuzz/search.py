@@ -282,7 +282,8 @@ class FuzzSearch(Source[list[Trace | None]]):
         violation, finding = finding.violation, self.add(finding)
         position = self._shrunk().index(finding)
         for form in reversed(forms):
-            new = Form(violation.rule, violation.by_library, form.kinds, position, violation.about)
+            rule, by_library, about = violation.likeness
+            new = Form(rule, by_library, form.kinds, position, about)
             if new not in self.tally.forms:
                 self.tally.forms.append(new)
         return finding
