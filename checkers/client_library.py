@@ -9,9 +9,11 @@ import numpy as np
 
 from quorumquake.checkers.arrays import calls_of, f_code
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
+from quorumquake.checkers.mentions import mention, mention_key
 from quorumquake.checkers.run.stats import clients_work
 from quorumquake.checkers.seen import SeenTxn, accounts_read
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import CLIENT_SAID, INVOKE, READBACK, Op, find_lock, transactions_in
 from quorumquake.harness.core.time import SECOND
@@ -107,7 +109,7 @@ class DroppedWrites:
             of = op.value["of"]
             readback = int(history.pair[op.index])
             commit = history.op(of)
-            keys = ", ".join(map(str, op.value["missing"]))
+            keys = ", ".join(str(mention_key(key)) for key in op.value["missing"])
             text = f"the {commit.f} by process {commit.process} (index {of}) was acknowledged as committed"
             return [of, readback], f"{text}, but its writes of these keys are not there: {keys}"
 
@@ -162,17 +164,19 @@ class FalseFailures:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Report transactions that the library reported as failed, although another operation read their writes."""
-        shown: dict[Writer, tuple[Op, str]] = {}
+        shown: dict[Writer, tuple[Op, Any]] = {}
         for op in history.ops():
             if op.type == INVOKE:
                 continue
-            for writer, what in self._read_by(op):
+            for writer, key in self._read_by(op):
                 if writer in self.denials:
-                    shown.setdefault(writer, (op, what))
+                    shown.setdefault(writer, (op, key))
 
         def explain(writer: Writer) -> Explained:
             op, library, error = self.denials[writer]
-            reader, what = shown[writer]
+            reader, key = shown[writer]
+            mention(Facts.of_message(str(error)))
+            what = f"{'account' if self._is_bank else 'key'} {mention_key(key)}"
             denied, read = (int(history.pair[each.index]) for each in (op, reader))
             is_go = library.startswith("client-go")
             call = "ErrResultUndetermined, Commit" if is_go else "an undetermined outcome, the commit"
@@ -195,13 +199,13 @@ class FalseFailures:
     def _writer(self, op: Op, notes: dict[str, Any]) -> Writer | None:
         return op.value["id"] if self._is_bank else notes.get("writer")
 
-    def _read_by(self, op: Op) -> Iterator[tuple[Writer, str]]:
-        """Yield the writer of each version that the operation has read from others, and the key in words."""
+    def _read_by(self, op: Op) -> Iterator[tuple[Writer, Any]]:
+        """Yield the writer of each version that the operation has read from others, and the key or account."""
         if not self._is_bank:
             for txn in (SeenTxn.of(op.index, notes) for notes in transactions_in(op)):
-                yield from ((writer, f"key {key}") for key, writer in txn.reads if writer and writer != txn.writer)
+                yield from ((writer, key) for key, writer in txn.reads if writer and writer != txn.writer)
         elif isinstance(op.value, dict):
-            yield from ((writer, f"account {account}") for account, writer in accounts_read(op.value))
+            yield from ((writer, account) for account, writer in accounts_read(op.value))
 
 
 class StuckLocks:

@@ -8,7 +8,9 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.checkers.mentions import of_write
 from quorumquake.harness.core.backups import Settled
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.feed import ABSENT, Attempt, Outcome
 
 COMMIT_TS: Final = attrgetter("commit_ts")
@@ -34,6 +36,11 @@ class Write(msgspec.Struct, gc=False, eq=False):
         what = "delete" if self.value == ABSENT else "write"
         committed = f", commit_ts {self.commit_ts}" if self.commit_ts else ""
         return f"the {what} of key {self.key} (start_ts {self.start_ts}{committed})"
+
+    @property
+    def facts(self) -> Facts:
+        """What an anomaly of this write is about."""
+        return of_write(self.key, self.start_ts, self.commit_ts)
 
 
 class Txn(msgspec.Struct, gc=False):

@@ -10,13 +10,19 @@ import traceback
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
+from functools import reduce
+from operator import or_
 from typing import Any, Final
 
 import numpy as np
+from msgspec import UNSET
+from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import rules_out
+from quorumquake.checkers.mentions import collecting, mention
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.verdict import Anomaly, Edge, Validity, Verdict, worst
 from quorumquake.harness.history.faults import with_faults
@@ -47,19 +53,36 @@ class FoundAnomalies:
         """Count one anomaly, and explain it by ``explain(*what)`` if it is among the first ones."""
         self.add_all(name, [what], lambda each: explain(*each))
 
+    def add_stated(self, name: str, ops: Sequence[int], text: str, facts: Facts = NO_FACTS) -> None:
+        """Count one anomaly whose sentence exists already."""
+
+        def explain() -> Explained:
+            mention(facts)
+            return ops, text
+
+        self.add(name, explain)
+
     def add_all(self, name: str, cases: Sequence[Any] | Integers, explain: Callable[[Any], Explained]) -> None:
-        """Count an anomaly for each case, and explain the first ones by ``explain(case)``."""
+        """Count an anomaly for each case, and explain the first ones by ``explain(case)``.
+
+        What ``explain`` mentions through ``checkers.mentions`` becomes the facts of the anomaly.
+        """
         if not len(cases):
             return
         most = COMPARED_OF_EACH if name in _known.get() else SHOWN_OF_EACH
         shown = cases[: max(most - self.counts[name], 0)]
         self.counts[name] += len(cases)
         for case in shown.tolist() if isinstance(shown, np.ndarray) else shown:
-            named, text, *cycle = explain(case)
+            with collecting() as mentioned:
+                named, text, *cycle = explain(case)
             ops = list(dict.fromkeys(named))
             if self._invocation is not None:
                 ops = [int(self._invocation[each]) for each in ops]
-            self.anomalies.append(Anomaly(name, ops, f"{name}: {text}", *cycle, rules_out=rules_out(name)))
+            facts = reduce(or_, mentioned, NO_FACTS)
+            facts = replace(facts, further_ops=tuple(each for each in facts.further_ops if each not in ops))
+            self.anomalies.append(
+                Anomaly(name, ops, f"{name}: {text}", *cycle, rules_out=rules_out(name), facts=facts or UNSET)
+            )
 
     def verdict(self, checker: str, doubt: str = "", **fields: Any) -> Verdict:
         """Build a verdict from the anomalies found: invalid if there is one, else valid or unknown.

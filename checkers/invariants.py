@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
-from quorumquake.checkers.evidence import FoundAnomalies
+from quorumquake.checkers.evidence import Explained, FoundAnomalies
+from quorumquake.checkers.mentions import mention
+from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Verdict
 
 MEASURED: Final = "measured"  # the key of ``Verdict.details`` with the half sentence
 
-Finding = tuple[str, Sequence[int], str]
-"""The name of an anomaly, the indices of operations or their completions, and a sentence about them."""
+FindingWithFacts = tuple[str, Sequence[int], str, Facts]
+Finding = tuple[str, Sequence[int], str] | FindingWithFacts
+"""The name of an anomaly, the indices of operations or their completions, a sentence about them, and its facts."""
 
 
 class Undecided(Exception):
@@ -49,15 +52,18 @@ class Invariant:
         evidence = FoundAnomalies()
         note = ""
         try:
-            for anomaly, ops, text in self._find(history):
-                evidence.add(
-                    anomaly, lambda ops, text: ([_invocation(history, op) for op in ops], f"{text}."), ops, text
-                )
+            for finding in self._find(history):
+                evidence.add(finding[0], _explain, history, *finding[1:])
         except Undecided as reason:
             note = str(reason)
         details = {MEASURED: self._measure(history)} if self._measure and not note else {}
         rest = True if self._finds_all and not note else "unknown"
         return evidence.verdict(self.name, note, details=details, rest=rest)
+
+
+def _explain(history: HistoryLike, ops: Sequence[int], text: str, facts: Facts = NO_FACTS) -> Explained:
+    mention(facts)
+    return [_invocation(history, op) for op in ops], f"{text}."
 
 
 def _invocation(history: HistoryLike, op: int) -> int:

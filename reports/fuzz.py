@@ -69,7 +69,7 @@ def fuzz_facts(result: FuzzResult) -> dict[str, str]:
         "feed": followed if result.subscriptions else "",
         "not run": "; ".join(f"{times} times: {error}" for error, times in result.errors.items()),
         "left out": "; ".join(f"{listed(kinds)} ({reason})" for reason, kinds in reasons.items()),
-        "crash": " ".join(result.loose_crashes()),
+        "crash": " ".join(each.sentence for each in result.loose_crashes()),
         "warning": "; ".join(result.warnings),
     }
     return {name: text for name, text in facts.items() if text}

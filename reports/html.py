@@ -32,6 +32,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
 from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.harness.outcomes.older_sentences import with_facts
 from quorumquake.harness.system.parallel import compute_both
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.reports import fault_wording, model_table, wording
@@ -84,7 +85,7 @@ def write_run_report(folder: RunFolder, history: History, sections: Sections, tr
         EnvironmentFailure: the report cannot be written.
     """
     spec = _read(folder.spec, dict[str, Any]) or {}
-    results = _read(folder.results, Results) or Results()
+    results = with_facts(_read(folder.results, Results) or Results(), folder.results)
     spec |= {"trace_url": trace_url} if trace_url else {}
     added = sections(results, folder)
     if isinstance(history, LongHistory):

@@ -28,6 +28,7 @@ from quorumquake.harness.history.run_folder import (
     write_whole,
 )
 from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.older_sentences import with_facts
 from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.reports import wording
 from quorumquake.reports.advisory import reported_words, title_of
@@ -112,6 +113,7 @@ def _read_run(folder: RunFolder, base: Path) -> IndexedRun:
         run.facts = run_facts(folder)
         run.about = _about(spec, run.facts)
         results = _read(folder.results, Results) if os.path.lexists(folder.results) else Results()
+        results = with_facts(results, folder.results)
     except UsageError as error:
         run.sentence = f"{error}."
         return run

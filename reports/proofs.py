@@ -19,7 +19,6 @@ from quorumquake.reports.upgrade import anomaly_words
 _EXPLAINED: Final = 40  # anomalies with all their operations; the others have their explanation only
 _STEPS: Final = 40  # operations of one anomaly
 _LINKED: Final = 8  # operations of one incident
-_MENTION: Final = re.compile(r"\bindex (\d{1,12})\b")
 _DESCRIPTION: Final = re.compile(r" \(index \d+, process [^()]*\)")  # of an operation, in an explanation
 
 
@@ -74,8 +73,8 @@ def _show_anomaly(
     names = [op.label for op, _ in steps if op] + [op.label for op in ops.values()]
     steps += [(op, None) for op in ops.values()]
     names = names if len(names) <= 4 else [*names[:3], f"{len(names) - 3} more"]
-    if traces.seed:  # the cause is often in the trace of an operation that only the explanation names
-        named = views(history, map(int, _MENTION.findall(anomaly.explanation)[:_STEPS]), traces)
+    if traces.seed:  # the cause is often in the trace of an operation that is not part of the proof
+        named = views(history, anomaly.about.further_ops[:_STEPS], traces)
         steps += [(op, None) for index, op in named.items() if index not in {own.index for own, _ in steps if own}]
     steps = steps if number < _EXPLAINED else []
     return ShownAnomaly(

@@ -39,7 +39,7 @@ def _exits(results: Results) -> Iterator[RunWarning]:
     """Yield the servers that ended by themselves, unless a reason or an accepted bug names them."""
     if any(each.checker == SERVERS and each.valid == "unknown" for each in results.verdicts):
         return
-    accepted = " ".join(each.explanation for each in results.accepted())
-    others = [each for each in exits_in(results) if each.describe() not in accepted]
+    accepted = results.accepted()
+    others = [each for each in exits_in(results) if not any(map(each.is_reported_by, accepted))]
     for equal in equal_failures(others):
         yield RunWarning("server", describe_equal(equal))

@@ -11,6 +11,7 @@ import msgspec
 
 from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.invariants import Finding, Invariant
+from quorumquake.checkers.mentions import naming
 from quorumquake.cluster.api import TIMESTAMPS, Store, Txn
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.rng import Stream
@@ -121,10 +122,10 @@ def find_wrong_backups(total: int, history: History) -> Iterator[Finding]:
             saved, restored = op.value["saved"], op.value["restored"]
             if saved["total"] != total:
                 text = f"the backup at timestamp {op.value['ts']} has {saved['total']} in all accounts, not {total}"
-                yield "wrong-backup", [op.index], text
+                yield "wrong-backup", [op.index], text, naming(at=[op.value["ts"]])
             if saved["accounts"] != restored["accounts"] or (saved != restored and op.index not in mixed):
                 text = f"the backup at timestamp {op.value['ts']} was restored as {restored}, but it was {saved}"
-                yield "wrong-restore", [op.index], text
+                yield "wrong-restore", [op.index], text, naming(at=[op.value["ts"]])
 
 
 def _mixed_copies(history: History) -> set[int]:

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
+from quorumquake.checkers.mentions import naming
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.cluster.api.errors import Aborted
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
@@ -207,4 +208,5 @@ def _wrong_sums(read: int, accounts: list[list[int]], payments: list[dict[str, A
     for account, (_, frozen) in enumerate(accounts):
         open_ = sum(each["amount"] for each in payments if each["from"] == account and each["state"] == FROZEN)
         if frozen != open_:
-            yield "wrong-frozen", [read], f"account {account} has {frozen} frozen, its open payments need {open_}"
+            text = f"account {account} has {frozen} frozen, its open payments need {open_}"
+            yield "wrong-frozen", [read], text, naming(account)

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
+from quorumquake.checkers.mentions import naming
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, Op
@@ -163,4 +164,5 @@ def _wrong_sums(read: Op) -> Iterator[Finding]:
             text = (
                 f"account {account} got {payments} payments of {balance} in all, but there are {len(amounts)} orders "
             )
-            yield "paid-twice" if payments > len(amounts) else "lost-payment", [read.index], f"{text}of {sum(amounts)}"
+            name = "paid-twice" if payments > len(amounts) else "lost-payment"
+            yield name, [read.index], f"{text}of {sum(amounts)}", naming(account)

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
+from quorumquake.checkers.mentions import naming
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import FAIL, OK
 from quorumquake.harness.core.rng import Stream
@@ -122,13 +123,13 @@ def _differences(read: int, accounts: list[list[int]], log: list[list[int]]) -> 
         before, balance_before = last[account]
         if (number, balance) != (before + 1, balance_before + amount):
             text = f"in the log of account {account}, record {number} does not continue record {before}"
-            yield "log-out-of-order", [read], text
+            yield "log-out-of-order", [read], text, naming(account)
         last[account] = number, balance
         sides.setdefault(order, []).append(amount)
     for account, (balance, records) in enumerate(accounts):
         if (records, balance) != last[account]:
             text = f"account {account} has {balance} after {records} changes, but its log ends with {last[account][1]} "
-            yield "log-differs", [read], f"{text}after {last[account][0]}"
+            yield "log-differs", [read], f"{text}after {last[account][0]}", naming(account)
     for order, amounts in sides.items():
         if len(amounts) != 2 or sum(amounts):
             text = f"the log has the amounts {amounts} of order {order}, not two that cancel each other out"

@@ -22,6 +22,7 @@ from quorumquake.cluster.tikv.placement import (
     remove_rules,
     spread_over_zones,
 )
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import OK_CODE
@@ -114,6 +115,6 @@ def find_misplaced(history: History) -> Iterator[Finding]:
                 reported.add(state)
                 where = ", ".join(zone or "no zone" for zone in region.zones)
                 text = f"region {region.region} had its replicas in {where}, instead of one in each zone"
-                yield "misplaced-replica", [op.index], text
+                yield "misplaced-replica", [op.index], text, Facts(regions=(region.region,))
     if not first:
         raise Undecided("PD never satisfied the placement rules")

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant, Undecided
+from quorumquake.checkers.mentions import naming
 from quorumquake.cluster.api import CHOOSE_LEADERS
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.api.store import ReadsReplicas
@@ -151,7 +152,12 @@ def find_wrong_data(history: History) -> Iterator[Finding]:
             key = wrong[0]
             found, left = (each.get(key) or "nothing" for each in (data, last))
             text = f"{len(wrong)} keys are wrong: at timestamp {ts}, key {key} has {found} on a replica"
-            yield "wrong-replica", [op.index], f"{text}, but the acknowledged changes leave {left}"
+            yield (
+                "wrong-replica",
+                [op.index],
+                f"{text}, but the acknowledged changes leave {left}",
+                naming(key, at=[ts]),
+            )
 
 
 def _left_by(changes: Iterable[Op], ts: int) -> tuple[dict[int, Any], dict[int, list[Any]]]:
@@ -195,7 +201,7 @@ def find_differing_replicas(history: History) -> Iterator[Finding]:
         if keys := sorted(key for key in one | other if one.get(key) != other.get(key)):
             values = f"{one.get(keys[0], 'nothing')} on one replica and {other.get(keys[0], 'nothing')} on another"
             text = f"{len(keys)} keys differ: at timestamp {op.value['ts']}, key {keys[0]} has {values}"
-            yield "replicas-differ", [first.index, op.index], text
+            yield "replicas-differ", [first.index, op.index], text, naming(keys[0], at=[op.value["ts"]])
     replicas = _replicas_to_read(history.nemesis_ops())
     if len(seen) < replicas:
         raise Undecided(f"only {len(seen)} of {replicas} replicas were read")

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant, Undecided
+from quorumquake.checkers.mentions import naming
 from quorumquake.cluster.api import COLLECT_GARBAGE, LOGICAL_BITS, Evidence, Snapshot
 from quorumquake.cluster.api.errors import RefusedByServer, StoreError
 from quorumquake.cluster.api.store import Compacts
@@ -232,9 +233,11 @@ def find_changed_snapshots(total: int, history: History) -> Iterator[Finding]:
         balances = op.value["balances"]
         first, known = seen.setdefault(ts, (op.index, balances))
         if balances != known:
-            yield "changed-snapshot", [first, op.index], f"at timestamp {ts} the accounts had {known}, later {balances}"
+            text = f"at timestamp {ts} the accounts had {known}, later {balances}"
+            yield "changed-snapshot", [first, op.index], text, naming(at=[ts])
         elif None in balances or sum(balances) != total:
-            yield "wrong-total", [op.index], f"at timestamp {ts} the accounts had {balances}, which is not {total}"
+            text = f"at timestamp {ts} the accounts had {balances}, which is not {total}"
+            yield "wrong-total", [op.index], text, naming(at=[ts])
         elif first == op.index:
             yield from _wrong_balances(op, possible)
     if reason := why_nothing_was_collected(history):
@@ -248,7 +251,8 @@ def _wrong_balances(read: Op, possible: PossibleBalances) -> Iterator[Finding]:
         low, high = possible.limits(account, ts, read)
         if not low <= balance <= high:
             text = f"at timestamp {ts} account {account} had {balance}, but the transfers until then leave "
-            yield "wrong-balance", [read.index], text + (f"{low} to {high}" if low < high else str(low))
+            text += f"{low} to {high}" if low < high else str(low)
+            yield "wrong-balance", [read.index], text, naming(account, at=[ts])
 
 
 def why_nothing_was_collected(history: History) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
+from quorumquake.checkers.mentions import naming
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import INFO, OK
 from quorumquake.harness.core.rng import Stream
@@ -90,7 +91,8 @@ def find_wrong_balances(history: History) -> Iterator[Finding]:
     least, most = Counter[int](), Counter[int]()  # how the operations have changed each account, within these limits
     for op in history.ops():
         if op.type == OK and op.f == "withdraw" and op.value[2] < 0:
-            yield "overdrawn", [op.index], f"a withdrawal left {op.value[2]} in account {op.value[0]}"
+            text = f"a withdrawal left {op.value[2]} in account {op.value[0]}"
+            yield "overdrawn", [op.index], text, naming(op.value[0])
         if op.type in (OK, INFO) and op.f in ("deposit", "withdraw"):
             account, amount = op.value[:2]
             change = amount if op.f == "deposit" else -amount
@@ -106,4 +108,5 @@ def find_wrong_balances(history: History) -> Iterator[Finding]:
                 low, high = BALANCE + least[account], BALANCE + most[account]
                 if not low <= balance <= high:
                     text = f"account {account} has {balance} at the end, but its deposits and withdrawals leave "
-                    yield "wrong-balance", [op.index], text + (f"{low} to {high}" if low < high else str(low))
+                    text += f"{low} to {high}" if low < high else str(low)
+                    yield "wrong-balance", [op.index], text, naming(account)

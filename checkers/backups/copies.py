@@ -12,8 +12,10 @@ from quorumquake.checkers.backups.versions import Versions
 from quorumquake.checkers.commits import Write
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.feed.findings import shown
+from quorumquake.checkers.mentions import naming
 from quorumquake.checkers.progress.checker import add_timed
 from quorumquake.harness.core.backups import Found, Ingested, Restored, Sum, Summed, View, crc64, crc_and_size
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.feed import ABSENT
 from quorumquake.harness.core.text import count, instant, listed, printable
 
@@ -32,8 +34,8 @@ class CopyCheck:
         self.judged: Counter[str] = Counter()
         self.unjudged = 0
 
-    def _report(self, name: str, text: str, time_ns: int) -> None:
-        add_timed(self._found, name, text, time_ns, time_ns)
+    def _report(self, name: str, text: str, time_ns: int, facts: Facts) -> None:
+        add_timed(self._found, name, text, time_ns, time_ns, facts=facts)
 
     def check_sums(self, summed: Summed) -> None:
         """Compare the checksum, the count and the size of each range of a backup, or of the coprocessor."""
@@ -53,7 +55,8 @@ class CopyCheck:
                 f"{keys_text(each.start, each.end)} it has {count(each.count, 'key')}, {each.size:,} bytes and the CRC "
                 f"{each.crc:016x}; the commits give {keys:,}, {size:,} and {crc:016x}."
             )
-            self._report("wrong-checksum" if summed.what == "checksum" else "backup-differs", text, summed.time_ns)
+            name = "wrong-checksum" if summed.what == "checksum" else "backup-differs"
+            self._report(name, text, summed.time_ns, Facts(nodes=(each.store,)) | naming(at=[summed.ts, summed.since]))
 
     def _sum_of(self, values: Mapping[str, str], within: Sum) -> tuple[int, int, int]:
         """Return the checksum that TiKV owes. A delete counts as its key with an empty value."""
@@ -84,7 +87,8 @@ class CopyCheck:
                 f"{shown(view.values.get(key, ABSENT))} instead of {shown(state.get(key, ABSENT))}. The backups "
                 f"reached to {restored.since}, and the log gave the rest."
             )
-            self._report("restore-differs", text, restored.time_ns)
+            facts = Facts(nodes=tuple(view.stores), stored_keys=(key,)) | naming(at=[restored.ts, restored.since])
+            self._report("restore-differs", text, restored.time_ns, facts)
 
     def check_ingests(self, requests: Sequence[Ingested], found: Found) -> None:
         """Require each request to have taken effect on all replicas or on none, as its outcome says."""
@@ -104,7 +108,7 @@ class CopyCheck:
                 f"the ingested key {printable(key)} has {shown(view.values.get(key, ABSENT))} instead of "
                 f"{shown(due.get(key, ABSENT))} on {_stores(view)}. {_origin(request)}."
             )
-            self._report("ingest-differs", text, time_ns)
+            self._report("ingest-differs", text, time_ns, Facts(nodes=tuple(view.stores), stored_keys=(key,)))
 
 
 def _figures(each: Sum) -> tuple[int, int, int]:

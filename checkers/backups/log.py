@@ -13,12 +13,17 @@ from quorumquake.checkers.backups.versions import Versions
 from quorumquake.checkers.commits import COMMIT_TS, Write
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.feed.findings import shown
+from quorumquake.checkers.mentions import of_write
 from quorumquake.checkers.progress.checker import add_timed
 from quorumquake.harness.core.backups import POLL_MS, Announced, Entry, Flushed, Span, StoredRow, Waited
+from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.feed import ABSENT, END, Tick
 from quorumquake.harness.core.text import count, printable
 
 MISSING: Final = "log-backup-missing-write"
+# Its kinds. The timestamps of the first are the announced checkpoint, and the commit_ts of the first missing write.
+ANNOUNCED: Final = "announced"
+OVERWRITTEN: Final = "overwritten"
 
 _TS: Final = attrgetter("ts")
 
@@ -62,8 +67,8 @@ class LogCheck:
             if handle := handlers.get(type(entry)):
                 handle(entry)
 
-    def _report(self, name: str, text: str, time_ns: int) -> None:
-        add_timed(self._found, name, text, time_ns, time_ns)
+    def _report(self, name: str, text: str, flush: Flushed, facts: Facts = NO_FACTS) -> None:
+        add_timed(self._found, name, text, flush.time_ns, flush.time_ns, facts=facts | Facts(file=flush.file))
 
     # No more than the commits.
 
@@ -73,7 +78,7 @@ class LogCheck:
                 "a file of the log backup does not fit its metadata, so a restore would refuse it. "
                 f"The file {printable(flush.damage, 300)}. The metadata is {printable(flush.file)}."
             )
-            self._report("log-backup-damaged-file", text, flush.time_ns)
+            self._report("log-backup-damaged-file", text, flush)
         if flush.file in self._files:
             self._overwrite(flush)
         else:
@@ -84,7 +89,8 @@ class LogCheck:
                 self._refuted.add(row.start_ts)
                 committed = f", committed at {row.commit_ts}" if row.commit_ts else ""
                 text = f"the log backup has a {row.kind} of key {row.key} (start_ts {row.start_ts}{committed})"
-                self._report(fault[0], f"{text}, but {fault[1]}. The file is {printable(flush.file)}.", flush.time_ns)
+                text += f", but {fault[1]}. The file is {printable(flush.file)}."
+                self._report(fault[0], text, flush, of_write(row.key, row.start_ts, row.commit_ts))
 
     def _add(self, rows: Iterable[StoredRow]) -> None:
         for row in rows:
@@ -162,22 +168,26 @@ class LogCheck:
     def _report_missing(self, span: Span, writes: Sequence[Write], time_ns: int) -> None:
         self.missing += writes
         first = writes[0]
+        facts = Facts(kind=ANNOUNCED, nodes=(span.store,), timestamps=(span.ts,))
+        facts |= first.facts
         lack = " has its commit record there, but not its value" * ((first.key, first.start_ts) in self._lacks_value)
         text = (
             f"the store {printable(span.store)} announced a checkpoint of the log backup before it had stored "
             f"{count(len(writes), 'write')}. It announced {span.ts} for {keys_text(span.start, span.end)}. "
             f"The first, {first},{lack or ' is in no file'}."
         )
-        add_timed(self._found, MISSING, text, self.time_of(first.commit_ts), time_ns)
+        add_timed(self._found, MISSING, text, self.time_of(first.commit_ts), time_ns, facts=facts)
 
     def _report_lost(self, file: str, writes: Sequence[Write], time_ns: int) -> None:
         """Name no store: the record does not say which ones wrote the file, and the region may have moved since."""
         self.missing += writes
+        first = writes[0]
+        facts = Facts(kind=OVERWRITTEN, file=file) | first.facts
         text = (
             f"the log backup has lost {count(len(writes), 'write')} below its checkpoint. A later flush overwrote the "
-            f"metadata {printable(file, 200)}. The first, {writes[0]}, is whole in no other file."
+            f"metadata {printable(file, 200)}. The first, {first}, is whole in no other file."
         )
-        add_timed(self._found, MISSING, text, self.time_of(writes[0].commit_ts), time_ns)
+        add_timed(self._found, MISSING, text, self.time_of(first.commit_ts), time_ns, facts=facts)
 
     def stored_later(self) -> int:
         """Return how many of the missing writes a later flush has stored."""
@@ -197,7 +207,8 @@ class LogCheck:
                 f"not move for {waited.bound_ms // 1000} s, although the task was not paused, each region answered, "
                 "and no lock was left."
             )
-            add_timed(self._found, "stalled-checkpoint", text, self._calm[0].time_ns, waited.time_ns)
+            facts = Facts(timestamps=(self.checkpoint,))
+            add_timed(self._found, "stalled-checkpoint", text, self._calm[0].time_ns, waited.time_ns, facts=facts)
 
     def _tick(self, tick: Tick) -> None:
         ticks = self._ticks

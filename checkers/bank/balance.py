@@ -24,6 +24,7 @@ from quorumquake.checkers.arrays import distinct, f_code, rows_of, running_total
 from quorumquake.checkers.bank.columns import CORRUPT, INSUFFICIENT, OPENS, READ, WRITE
 from quorumquake.checkers.bank.readback import HalfCommit, read_back
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
+from quorumquake.checkers.mentions import mention_key
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Verdict
@@ -257,12 +258,12 @@ def _wrong_refusals(history: HistoryLike) -> Longs:
 
 def _listed(accounts: Iterable[int]) -> str:
     some = sorted(accounts)[:SHOWN_OF_EACH]
-    return f"account{'s' if len(some) > 1 else ''} {', '.join(map(str, some))}"
+    return f"account{'s' if len(some) > 1 else ''} {', '.join(str(mention_key(each)) for each in some)}"
 
 
 def _explain_negative(_: Any, done: Any) -> str:
     account, balance, *_ = min(done.get("read", []) + done.get("write", []), key=lambda record: record[1])
-    return f"account {account} had a balance of {balance}"
+    return f"account {mention_key(account)} had a balance of {balance}"
 
 
 def _explain_corrupt(_: Any, done: Any) -> str:

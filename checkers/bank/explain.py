@@ -11,6 +11,7 @@ from quorumquake.checkers.bank.transactions import INITIAL, INITIAL_ID
 from quorumquake.checkers.bank.versions import BankFacts
 from quorumquake.checkers.evidence import Explained
 from quorumquake.checkers.graph.explain import GraphNarrator
+from quorumquake.checkers.mentions import mention_key, mention_op
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.history.columns import FAIL_CODE
 
@@ -41,7 +42,7 @@ class BankNarrator(GraphNarrator):
             what = f"{op.f} by {value.get('via')}"
         if self.facts.txns.status[txn] == FAIL_CODE:
             what = f"failed {what}"
-        return f"{self.name(txn)} (index {self.history.number(invocation)}, process {op.process}, {what})"
+        return f"{self.name(txn)} (index {mention_op(self.history.number(invocation))}, process {op.process}, {what})"
 
     def dependency(self, source: int, target: int, label: str) -> str:
         """Explain a ww, wr or rw edge in one sentence."""
@@ -73,7 +74,7 @@ class BankNarrator(GraphNarrator):
     def version(self, version: int) -> str:
         """Return ``version 4 of account 3 (balance 95)``."""
         account = self.facts.slots.name_of(int(self.facts.version_slot[version]))
-        return f"{self._number(version)} of account {account}{self._balance(version)}"
+        return f"{self._number(version)} of account {mention_key(account)}{self._balance(version)}"
 
     def _number(self, version: int) -> str:
         return f"version {self.facts.slots.version_of(int(self.facts.version_slot[version]))}"
@@ -93,7 +94,7 @@ class BankNarrator(GraphNarrator):
             f"{self.name(txn)} wrote it{self._balance(version)}" for txn, version in zip(writers, versions, strict=True)
         )
         return (
-            f"version {number} of account {account} was written by {len(writers)} committed transfers: "
+            f"version {number} of account {mention_key(account)} was written by {len(writers)} committed transfers: "
             f"{self.describe_all(writers)}. "
             f"{' '.join(edges) or f'Each replaced version {number - 1}: {wrote}.'} "
             f"Whichever came first, its update is lost."
@@ -110,7 +111,7 @@ class BankNarrator(GraphNarrator):
         reader = int(facts.row_txn[row])
         account, balance, number = (int(rows[name][row]) for name in ("account", "balance", "version"))
         seen_id = int(rows["previous" if by_previous else "writer"][row])
-        what = f"version {number} of account {account} (balance {balance})"
+        what = f"version {number} of account {mention_key(account)} (balance {balance})"
         if rows["kind"][row] == WRITE:
             what = f"{self.describe(reader)} wrote {what} in place of version {number - 1} by operation {seen_id}"
         elif by_previous:

@@ -18,6 +18,7 @@ from quorumquake.checkers.bank.versions import BankFacts, bank_facts
 from quorumquake.checkers.client_library import CLIENT_ANOMALY, HALF_COMMIT, blame_client, judge_half_commits
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.dsg import RW, Dependencies, Edges
+from quorumquake.checkers.mentions import mention_key, mention_ts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Verdict
 
@@ -96,7 +97,7 @@ class HalfCommits:
 def _explain(narrator: BankNarrator, why: str, half: HalfCommit) -> Explained:
     history = narrator.history
     txns = narrator.facts.txns
-    commit_ts = int(history.fields["commit_ts"][txns.completion[half.txn]])
+    commit_ts = mention_ts(int(history.fields["commit_ts"][txns.completion[half.txn]]))
     present = " and ".join(_version(history, row) for row in half.present)
     instead = ", ".join(
         f"in place of {_version(history, row)} there is {'none' if found == NO_ROW else _version(history, found)}"
@@ -116,4 +117,5 @@ def _version(history: HistoryLike, row: int) -> str:
     account, balance, version, writer = (
         int(history.rows[name][row]) for name in ("account", "balance", "version", "writer")
     )
+    mention_key(account)
     return f"version {version} of account {account} (balance {balance}, by {f'T{writer}' if writer else 'the set-up'})"

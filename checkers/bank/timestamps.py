@@ -33,6 +33,7 @@ from quorumquake.checkers.bank.transactions import SENTINELS
 from quorumquake.checkers.bank.versions import BankFacts
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.dsg import children_of
+from quorumquake.checkers.mentions import mention, naming
 from quorumquake.harness.core.arrays import Integers, Longs
 from quorumquake.harness.core.interfaces import HistoryLike
 
@@ -163,6 +164,7 @@ def _of_completion(history: HistoryLike, facts: BankFacts, field: str) -> Longs:
 
 
 def _explain_commit(name: str, facts: BankFacts, narrator: BankNarrator, wrong: WrongCommit) -> Explained:
+    mention(naming(at=[wrong.commit_ts, wrong.other_ts]))
     text = f"{narrator.describe(wrong.txn)} committed at timestamp {wrong.commit_ts}"
     if name == "commit-before-start":
         return [wrong.txn], f"{text}, but it had read at {wrong.other_ts}."
@@ -173,6 +175,7 @@ def _explain_commit(name: str, facts: BankFacts, narrator: BankNarrator, wrong: 
 
 
 def _explain_misread(name: str, facts: BankFacts, narrator: BankNarrator, misread: Misread) -> Explained:
+    mention(naming(at=[misread.ts, misread.commit_ts]))
     writer = int(facts.versions.writer[misread.witness])
     read = f"{narrator.describe(misread.reader)} read at timestamp {misread.ts} {narrator.version(misread.version)}"
     other = narrator.version(misread.witness)

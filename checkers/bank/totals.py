@@ -23,6 +23,7 @@ from quorumquake.checkers.arrays import Calls, calls_of, is_untimed, none_follow
 from quorumquake.checkers.bank.books import Books, account_of_row, describe_read
 from quorumquake.checkers.bank.reconciliation import Reconciliation
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
+from quorumquake.checkers.mentions import mention_key
 from quorumquake.checkers.models import SERIALIZABLE, STRICT_SERIALIZABLE
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
@@ -69,7 +70,8 @@ class SameTotal:
         def explain_balance(row: int) -> Explained:
             read, account = account_of_row(history, row)
             found = "nil" if missing[row] else int(balance[row])
-            return [int(history.pair[read])], f"{describe_read(history, read)} found {found} in account {account}."
+            text = f"{describe_read(history, read)} found {found} in account {mention_key(account)}."
+            return [int(history.pair[read])], text
 
         evidence = FoundAnomalies()
         evidence.add_all("wrong-total", np.flatnonzero(sums != total), explain_total)

@@ -11,11 +11,13 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 import numpy as np
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from quorumquake.checkers.arrays import grouped, ranges, running_total
 from quorumquake.checkers.collections.operations import shorten
 from quorumquake.checkers.evidence import COMPARED_OF_EACH, SHOWN_OF_EACH
+from quorumquake.checkers.mentions import naming
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import CheckContext, Checker, HistoryLike, RowEncoder
 from quorumquake.harness.core.op import INVOKE, OK, Op
@@ -159,12 +161,14 @@ class _OneKey:
 
     def named(self, verdict: Verdict) -> Verdict:
         """Translate this key's verdict to the whole history: map the positions, and name the key in all texts."""
-        key = f"key {shorten(self.whole.op(int(self._places[0])).value[0])}"
+        own = self.whole.op(int(self._places[0])).value[0]
+        key = f"key {shorten(own)}"
         anomalies = [
             replace(
                 each,
                 ops=self._places[each.ops].tolist(),
                 explanation=each.explanation.replace(f"{each.name}: ", f"{each.name}: on {key}, ", 1),
+                facts=(naming(own) | each.about) or UNSET,
             )
             for each in verdict.anomalies
         ]

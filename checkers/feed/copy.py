@@ -11,8 +11,9 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.checkers.commits import COMMIT_TS, Write
-from quorumquake.checkers.feed.deliveries import check_old_value
+from quorumquake.checkers.feed.deliveries import check_old_value, origin_of
 from quorumquake.checkers.feed.findings import Findings, shown
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.feed import ABSENT, Began, Read, Row
 
 _BALANCE: Final = re.compile(r"'balance':(-?\d+),")  # at the head of an account's record
@@ -102,7 +103,7 @@ class Copy:
         self._undecided = {(write.key, write.value): write for write in undecided if write.value}
         for write in writes:
             if write.commit_ts > self.ts:
-                check_old_value(write, self._versions.get(write.key, ABSENT), self._found, self._origin)
+                check_old_value(write, self._versions.get(write.key, ABSENT), self._found, self._undecided)
                 self._versions[write.key] = write.value
         steps = [*_take_until(self._changes, until_ts), *_take_until(self._looks, until_ts)]
         for step in sorted(steps, key=COMMIT_TS):  # stable, so a snapshot shows a commit at its own timestamp
@@ -134,17 +135,13 @@ class Copy:
             copied = self._values.get(key, ABSENT)
             if copied != value and self._reported.get(key) != (copied, value):
                 self._reported[key] = copied, value
+                origin, of_origin = origin_of(self._undecided.get((key, value)))
                 sentence = (
                     f"at the timestamp {read.ts}, a read of key {key} returned {shown(value)}, but the copy has "
-                    f"{shown(copied)}.{self._origin(key, value)}"
+                    f"{shown(copied)}.{origin}"
                 )
-                self._found.report("feed-wrong-copy", read.ts, time_ns, sentence)
-
-    def _origin(self, key: str, value: str) -> str:
-        write = self._undecided.get((key, value))
-        if write is None:
-            return ""
-        return f" The first value is that of {write}, which had an unknown outcome and is not in the feed."
+                facts = Facts(stored_keys=(key,), timestamps=(read.ts,)) | of_origin
+                self._found.report("feed-wrong-copy", read.ts, time_ns, sentence, facts)
 
     def _count_money(self, ts: int, time_ns: int) -> None:
         changed, self._uncounted = self._uncounted, set()
@@ -157,7 +154,7 @@ class Copy:
         expected = self._money.expected
         if total not in (expected, self.totals[-1][1] if self.totals else expected):
             sentence = f"at the resolved timestamp {ts}, the copy's accounts hold {total:,} instead of {expected:,}."
-            self._found.report("feed-wrong-total", 0, time_ns, sentence)
+            self._found.report("feed-wrong-total", 0, time_ns, sentence, Facts(timestamps=(ts,)))
         self.totals.append((time_ns, total))
 
 

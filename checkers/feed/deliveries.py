@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from quorumquake.checkers.commits import COMMIT_TS, Commits, Write
 from quorumquake.checkers.feed.findings import Findings, shown
 from quorumquake.checkers.feed.subscriptions import Subscription
+from quorumquake.checkers.mentions import naming, of_write
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.feed import ABSENT, Outcome, Row
 
 
@@ -29,9 +31,9 @@ class Deliveries:
             name = "feed-wrong-write" if outcome.commit_ts else "feed-phantom-write"
             told = f"committed at {outcome.commit_ts}" if outcome.commit_ts else "failed"
             sent = f"the feed sent the transaction with start_ts {outcome.start_ts} as committed at {txn.commit_ts}"
-            self._found.report(
-                name, outcome.start_ts, self._commits.now_ns, f"{sent}, but its client saw that it {told}."
-            )
+            facts = Facts(transactions=(outcome.start_ts,)) | naming(at=[txn.commit_ts, outcome.commit_ts])
+            sentence = f"{sent}, but its client saw that it {told}."
+            self._found.report(name, outcome.start_ts, self._commits.now_ns, sentence, facts)
         txn.end(outcome.commit_ts)
 
     def deliver(self, row: Row, source: Subscription) -> None:
@@ -78,20 +80,36 @@ class Deliveries:
 
     def _report(self, name: str, row: Row, source: Subscription, objection: str) -> None:
         sent = f"{source} sent key {row.key} (start_ts {row.start_ts}) as committed at {row.commit_ts}"
-        self._found.report(name, row.start_ts, self._commits.now_ns, f"{sent}, {objection}.")
+        facts = source.facts | of_write(row.key, row.start_ts, row.commit_ts)
+        self._found.report(name, row.start_ts, self._commits.now_ns, f"{sent}, {objection}.", facts)
+
+
+def origin_of(undecided: Write | None) -> tuple[str, Facts]:
+    """Return a sentence and the facts on the write of unknown outcome that has a wrong value, if there is one."""
+    if undecided is None:
+        return "", Facts()
+    return (
+        f" The first value is that of {undecided}, which had an unknown outcome and is not in the feed.",
+        undecided.facts,
+    )
 
 
 def check_old_value(
-    write: Write, before: str, found: Findings, origin: Callable[[str, str], str] = lambda _key, _value: ""
+    write: Write, before: str, found: Findings, undecided: Mapping[tuple[str, str], Write] | None = None
 ) -> None:
-    """Report a write that came with another old value than ``before``. ``origin`` may add a sentence on that value."""
+    """Report a write that came with another old value than ``before``.
+
+    ``undecided`` has the writes of unknown outcome, by key and value.
+    """
     for source, old_value in write.deliveries:
         if old_value != before:
+            origin, of_origin = origin_of(undecided.get((write.key, old_value)) if undecided else None)
             sentence = (
                 f"{source} sent {write} with {shown(old_value)} as its old value, but the version before it has "
-                f"{shown(before)}.{origin(write.key, old_value)}"
+                f"{shown(before)}.{origin}"
             )
-            found.report("feed-wrong-old-value", write.start_ts, write.time_ns, sentence)
+            facts = write.facts | of_origin | (source.facts if isinstance(source, Subscription) else Facts())
+            found.report("feed-wrong-old-value", write.start_ts, write.time_ns, sentence, facts)
             return
 
 
@@ -110,7 +128,8 @@ def report_missing(writes: list[Write], subscriptions: Iterable[Subscription], f
         passed = f"{source} went from the checkpoint {source.opened.checkpoint} to the resolved timestamp"
         why = source.unusable.get((write.key, write.start_ts), "Its commit never came.")
         sentence = f"{passed} {source.position} without {write}. {why}"
-        found.report("feed-missing-write", write.start_ts, write.time_ns, sentence)
+        facts = source.facts | write.facts | naming(at=[source.opened.checkpoint, source.position])
+        found.report("feed-missing-write", write.start_ts, write.time_ns, sentence, facts)
 
 
 def _missed_by(source: Subscription, writes: list[Write]) -> Iterator[Write]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from quorumquake.checkers.evidence import FoundAnomalies
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.feed import ABSENT
 from quorumquake.harness.core.op import INVOKE
 from quorumquake.harness.history.history import History
@@ -22,9 +23,9 @@ class Findings(FoundAnomalies):
         super().__init__()
         self._origins: list[tuple[int, int]] = []  # the start_ts and the time of each explained anomaly
 
-    def report(self, name: str, start_ts: int, time_ns: int, sentence: str) -> None:
+    def report(self, name: str, start_ts: int, time_ns: int, sentence: str, facts: Facts) -> None:
         """Count an anomaly of the transaction or the snapshot at ``start_ts``, which ran at about ``time_ns``."""
-        self.add(name, lambda: ([], sentence))
+        self.add_stated(name, [], sentence, facts)
         if len(self._origins) < len(self.anomalies):
             self._origins.append((start_ts, time_ns))
 

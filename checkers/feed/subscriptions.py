@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.feed import END, Opened, Row
 
 
@@ -30,6 +31,11 @@ class Subscription:
         opened = self.opened
         where = f" (region {opened.region} on {opened.store})" if opened.store else ""
         return f"subscription {opened.subscription}{where}"
+
+    @property
+    def facts(self) -> Facts:
+        """The store and the region, if the record names them."""
+        return Facts(nodes=(self.opened.store,), regions=(self.opened.region,)) if self.opened.store else Facts()
 
     def take(self, rows: list[Row]) -> list[Row]:
         """Return the commits that these rows complete. One without a prewrite keeps the kind ``commit``."""

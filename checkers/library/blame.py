@@ -18,6 +18,7 @@ from quorumquake.checkers.bank.half_commits import UNEXPLAINED
 from quorumquake.checkers.client_library import CLIENT_ERRORS, CLIENT_LIBRARY, VERDICTS
 from quorumquake.checkers.known import are_allowed
 from quorumquake.checkers.library.mistakes import TAP, NotedMistake
+from quorumquake.checkers.run.recovery import OF_REPLICAS
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.mistakes import UNWATCHED, Mistake
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, READ, READBACK, STALE_READ, transactions_in
@@ -102,7 +103,7 @@ class Causes:
         if anomaly.name in _NEVER_OF_CLIENT or not self._causes:
             return None
         for mistake, victims, _ in self._causes:
-            is_named = mistake.start_ts and str(mistake.start_ts) in anomaly.explanation
+            is_named = mistake.start_ts and mistake.start_ts in anomaly.about.all_timestamps
             if is_named or not victims.isdisjoint(anomaly.ops):
                 return mistake
         if not self._untold.isdisjoint(anomaly.ops):  # a killed client may have made the same mistake, without a note
@@ -133,7 +134,7 @@ class Causes:
 
     def _slowing(self, anomaly: Anomaly, failed: Sequence[int]) -> set[int]:
         """Return the ``failed`` operations that ended after the last fault, if the anomaly is about operations."""
-        if "operation" not in anomaly.explanation:
+        if anomaly.about.kind == OF_REPLICAS:
             return set()
         history = self._history
         healed = max((fault.end_ns for fault in faults_of(history) if fault.verified), default=0)

@@ -9,7 +9,9 @@ import msgspec
 
 from quorumquake.checkers.client_library import CLIENT_LIBRARY, VERDICTS
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
+from quorumquake.checkers.mentions import mention
 from quorumquake.checkers.store.old_reads import mentions
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.mistakes import DRIVER_FAILURE, TAP_FAILURE, UNWATCHED, Mistake
@@ -28,6 +30,18 @@ class NotedMistake(NamedTuple):
 
     invoked: int
     mistake: Mistake
+
+
+class _Txn(msgspec.Struct):
+    start_ts: int = 0
+
+
+class _Accusation(msgspec.Struct):
+    """The fields of ``Mistake.facts`` that name transactions."""
+
+    owner: _Txn | None = None
+    txn: _Txn | None = None
+    breaches: list[_Accusation] = []
 
 
 def mistakes_in(history: History) -> list[NotedMistake]:
@@ -75,12 +89,24 @@ class LibraryMistakes:
     def _explain(self, history: History, group: Sequence[NotedMistake]) -> Explained:
         invoked, mistake = group[0]
         op = history.op(invoked)
+        mention(Facts(kind=mistake.kind, transactions=_transactions_of(mistake)) | Facts.of_message(mistake.text))
         text = f"{mistake.text} ({mistake.kind}, {self._library})."
         text += f" It was detected during the {op.f} by process {op.process} (index {invoked})."
         if others := {each.invoked for each in group} - {invoked}:
             last = instant(int(history.time[max(others)]))
             text += f" This also happened in {count(len(others), 'other operation')}, last at {last}."
         return [invoked], text
+
+
+def _transactions_of(mistake: Mistake) -> tuple[int, ...]:
+    """Return the start_ts of the transaction concerned, and those of the owners of locks that its reads ignored."""
+    try:
+        accusation = msgspec.convert(mistake.facts or {}, _Accusation)
+    except msgspec.ValidationError:  # the review of the accusations reports that
+        accusation = _Accusation()
+    parts = (accusation, *accusation.breaches)
+    others = (txn.start_ts for part in parts for txn in (part.owner, part.txn) if txn)
+    return tuple(dict.fromkeys(filter(None, (mistake.start_ts, *others))))
 
 
 def judge_tap(noted: Sequence[NotedMistake], *, has_tap: bool) -> Verdict:

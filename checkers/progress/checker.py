@@ -12,8 +12,9 @@ from quorumquake.checkers.client_library import VERDICTS
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.progress.availability import Availability
-from quorumquake.checkers.progress.explain import explain, summary_of
+from quorumquake.checkers.progress.explain import explain, facts_of, name_of, summary_of
 from quorumquake.checkers.progress.stalls import StallFinder
+from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.probes import PROBES, Begin, Comparison, End, Entry, ReplicaRecords, Sweep
 from quorumquake.harness.core.record import Entries, UnusableRecord
@@ -52,8 +53,8 @@ class ProgressChecker:
             if isinstance(entry, Sweep):
                 finder.add(entry)
                 availability.add(entry)
-            elif isinstance(entry, Comparison) and (text := difference_in(entry)):
-                add_timed(found, DIVERGED, text, entry.time, entry.time)
+            elif isinstance(entry, Comparison):
+                add_difference(found, entry)
 
         doubts = [entry.failure] if entry.failure else []
         faults = faults_of(cast("History", history))
@@ -64,9 +65,8 @@ class ProgressChecker:
             if stall.proof is None or not begin.knows_faults:
                 doubts.append(f"{summary_of(stall)}, but {stall.doubt if begin.knows_faults else _FOREIGN}")
             else:
-                add_timed(
-                    found, f"stalled-{stall.last.kind}", explain(stall, begin.bound_ms, faults), stall.start, stall.end
-                )
+                text = explain(stall, begin.bound_ms, faults)
+                add_timed(found, name_of(stall), text, stall.start, stall.end, facts=facts_of(stall))
 
         details = availability.details() | {"bound_ms": begin.bound_ms, "bound": begin.timers.describe()}
         if not any(row["region"] and row["served"] for row in details["availability"]):
@@ -103,19 +103,23 @@ def comparable(comparison: Comparison) -> Iterator[tuple[str, str]]:
     return ((a, b) for a, b in itertools.combinations(sorted(applied), 2) if len({*applied[a], *applied[b]}) == 1)
 
 
-def difference_in(comparison: Comparison) -> str:
-    """Return a sentence on the first key in which comparable replicas differ; empty if there is none."""
+def add_difference(found: FoundAnomalies, comparison: Comparison) -> None:
+    """Add an anomaly for the first key in which comparable replicas differ, if there is one."""
     for a, b in comparable(comparison):
         first, second = (cast("ReplicaRecords", comparison.replicas[store]) for store in (a, b))
         for key in sorted(first.keys | second.keys):
             if first.keys.get(key) != second.keys.get(key):
                 of_a, of_b = (printable(each.keys.get(key, "nothing"), 200) for each in (first, second))
-                return (
+                text = (
                     f"the replicas of region {comparison.region} on {a} and {b} have both applied index "
                     f"{first.applied[0]}, but differ in key {printable(key)} above the safe point "
                     f"{comparison.safe_point}: {a} has {of_a}; {b} has {of_b}."
                 )
-    return ""
+                facts = Facts(
+                    nodes=(a, b), regions=(comparison.region,), stored_keys=(key,), timestamps=(comparison.safe_point,)
+                )
+                add_timed(found, DIVERGED, text, comparison.time, comparison.time, facts=facts)
+                return
 
 
 def _why_implausible(sweep: Sweep, last_end: int) -> str:
@@ -126,9 +130,9 @@ def _why_implausible(sweep: Sweep, last_end: int) -> str:
     return ""
 
 
-def add_timed(found: FoundAnomalies, name: str, text: str, start: int, end: int) -> None:
+def add_timed(found: FoundAnomalies, name: str, text: str, start: int, end: int, *, facts: Facts = NO_FACTS) -> None:
     """Add an anomaly that has times instead of operations."""
     before = len(found.anomalies)
-    found.add(name, lambda: ([], text))
+    found.add_stated(name, [], text, facts)
     if len(found.anomalies) > before:
         found.anomalies[-1] = msgspec.structs.replace(found.anomalies[-1], start_ns=start, end_ns=end)

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from quorumquake.checkers.progress.stalls import Stall
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.probes import Attempt, Kind, ReplicaState
 from quorumquake.harness.core.text import instant, listed, printable
 from quorumquake.harness.core.time import SECOND
@@ -19,6 +22,7 @@ _SYMPTOMS: Final[dict[Kind, str]] = {
     "replica": "the replica of region {region} on {name} was stuck",
     "library": "the client library failed to write key {name}",
 }
+_OF_ANY_SERVER: Final = ("stalled-timestamps", "stalled-region", "stalled-key")
 _ERROR: Final = 300  # characters
 
 
@@ -27,9 +31,35 @@ def symptom_of(attempt: Attempt) -> str:
     return _SYMPTOMS[attempt.kind].format(region=attempt.region, name=printable(attempt.name), node=attempt.node)
 
 
+def name_of(stall: Stall) -> str:
+    """Return the name of its anomaly."""
+    return f"stalled-{stall.last.kind}"
+
+
 def summary_of(stall: Stall) -> str:
     """Return half a sentence with the symptom and its time."""
     return f"{symptom_of(stall.last)} for {(stall.end - stall.start) // SECOND} s from {instant(stall.start)} on"
+
+
+def facts_of(stall: Stall) -> Facts:
+    """Return the facts of a proved stall. Its nodes are the stuck one, or else the last asked one and all others."""
+    last, replicas = stall.last, (stall.proof and stall.proof.replicas) or {}
+    stuck = {"replica": (last.name,), "resolved-ts": (last.node,)}.get(last.kind)
+    applied = {node: each.applied for node, each in replicas.items() if isinstance(each, ReplicaState)}
+    is_behind = last.kind == "replica" and last.name in applied and applied[last.name] < max(applied.values())
+    own = Facts(
+        nodes=stuck or tuple(dict.fromkeys((last.node, *sorted(replicas)))),
+        regions=(last.region,) if last.region else (),
+        stored_keys=(last.name,) if last.kind in ("key", "library") else (),
+        applied=applied[last.name] if is_behind else 0,
+    )
+    return own | replace(Facts.of_message(last.error), regions=())
+
+
+def last_error(name: str, facts: Facts) -> str:
+    """Return a sentence on the last error of the stall with this name and these facts."""
+    asked = f" from {facts.node}" if name in _OF_ANY_SERVER else ""
+    return f"The last error{asked}: {printable(facts.message, _ERROR).rstrip('.')}."
 
 
 def explain(stall: Stall, bound_ms: int, faults: Sequence[InjectedFault]) -> str:
@@ -38,11 +68,10 @@ def explain(stall: Stall, bound_ms: int, faults: Sequence[InjectedFault]) -> str
     assert proof is not None
     although = f"{proof.node} served direct requests" if proof.kind == "library" else "a majority was healthy"
     replicas = "; ".join(f"{node}: {_state(each)}" for node, each in sorted((proof.replicas or {}).items()))
-    asked = f" from {stall.last.node}" if proof.kind in ("timestamps", "region", "key") else ""
     sentences = [
         f"{summary_of(stall)}, although {although}; the bound is {bound_ms / 1000:g} s.",
         _cause(stall, faults),
-        f"The last error{asked}: {printable(stall.last.error, _ERROR).rstrip('.')}.",
+        last_error(name_of(stall), facts_of(stall)),
         f"At the bound, the {'members' if proof.kind == 'timestamps' else 'replicas'} said: {replicas}.",
         "It then recovered while the probes went on." if stall.has_recovered else "",
     ]

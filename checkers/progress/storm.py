@@ -9,7 +9,8 @@ from typing import Any, Final
 
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.checkers.progress.checker import DIVERGED, add_timed, comparable, difference_in
+from quorumquake.checkers.progress.checker import add_difference, add_timed, comparable
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import SETTLE, STORM
@@ -44,14 +45,14 @@ class StormChecker:
         programs, failure = read_storm(self._folder)
         found = FoundAnomalies()
         for comparison in (each for program in programs for each in program.comparisons):
-            if text := difference_in(comparison):
-                add_timed(found, DIVERGED, text, comparison.time, comparison.time)
+            add_difference(found, comparison)
         for each in (each for program in programs for each in program.serving):
             text = (
                 f"the replica of region {each.region} on {printable(each.store)} served a read at a new timestamp, "
                 f"although its range had taken a write after the removal of that peer {each.peer}."
             )
-            add_timed(found, "serving-removed-replica", text, each.time, each.time)
+            facts = Facts(nodes=(each.store,), regions=(each.region,))
+            add_timed(found, "serving-removed-replica", text, each.time, each.time, facts=facts)
         details = _totals(programs) | _logged_events(self._folder)
         details[MEASURED] = _summary(details)
         return found.verdict(STORM, failure or _doubt(details, history), details=details)

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from quorumquake.checkers.evidence import Explained
 from quorumquake.checkers.graph.dsg import RW, WR, WW, LabelledEdge
+from quorumquake.checkers.mentions import mention_key, mention_op
 from quorumquake.checkers.models import MONOTONIC_READS, MONOTONIC_WRITES, READ_YOUR_WRITES
 from quorumquake.checkers.register.causal import ProcessPositions
 from quorumquake.checkers.register.columns import Operations
@@ -59,7 +60,7 @@ class OperationNarrator:
     def key(self, number: int) -> str:
         """``key 2``, or ``the register`` if there is only one."""
         op = self._history.op(int(self.ops.invoked[number]))
-        return f"key {_text(op.value[0])}" if self._keyed(op) else "the register"
+        return f"key {_text(mention_key(op.value[0]))}" if self._keyed(op) else "the register"
 
     def indices(self, numbers: Sequence[int]) -> list[int]:
         """Return the position in the history at which each of these operations was invoked."""
@@ -84,7 +85,7 @@ class OperationNarrator:
         return f"index {self._history.number(position)}"
 
     def _who(self, number: int) -> str:
-        return f"{self._process(number)} ({self.place(int(self.ops.invoked[number]))})"
+        return f"{self._process(number)} (index {mention_op(self._history.number(int(self.ops.invoked[number])))})"
 
     def _process(self, number: int) -> str:
         return f"process {int(self.ops.process[number])}"
@@ -96,7 +97,7 @@ class OperationNarrator:
         return op.value[1] if self._keyed(op) else op.value
 
     def _of(self, op: Op, preposition: str) -> str:
-        return f" {preposition} key {_text(op.value[0])}" if self._keyed(op) else ""
+        return f" {preposition} key {_text(mention_key(op.value[0]))}" if self._keyed(op) else ""
 
 
 class CausalNarrator(OperationNarrator):

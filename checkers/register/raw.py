@@ -17,10 +17,12 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.client_library import CLIENT_ERRORS, REPEATED_WRITE, VERDICTS
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
+from quorumquake.checkers.mentions import mention
 from quorumquake.checkers.models import LINEARIZABLE
 from quorumquake.checkers.register.columns import CAS, RegisterEncoder, operations_of, seen
 from quorumquake.checkers.register.explain import OperationNarrator
 from quorumquake.checkers.register.linearizability import Judgement, linearizability, verdict_on
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import ATTEMPTS, FAIL, INFO, INVOKE, NEMESIS, OK, READ, Op, OpType
 from quorumquake.harness.core.text import count
@@ -29,7 +31,7 @@ from quorumquake.harness.history.history import History
 
 READS: Final = ("get", "batch-get", "scan")
 FOUND: Final = "found"  # in ``ext`` of a compare-and-swap that did not swap: the value that it found
-DENIED_SWAP: Final = "did not swap, according to"  # in the explanation of a swap that took effect nevertheless
+DENIED_SWAP: Final = "denied-swap"  # the kind of a repeated write that the library reported as not swapped
 UNCOUNTED: Final = 10  # the attempts that are assumed if the library never returned, as when its process was killed
 _MOST: Final = 1_000  # attempts, whatever a file says
 
@@ -68,9 +70,10 @@ class RepeatedWrites:
         def explain(number: int) -> Explained:
             reader = int(np.argmax(once.ops.observed == once.ops.slot[number]))
             ops = [once.origin[at] for at in say.indices([number, reader])]
+            mention(Facts(kind=DENIED_SWAP))
             shown = "it found its own new value" if ops[0] == ops[1] else f"{say.op(reader)} saw its new value"
             return ops, (
-                f"{say.op(number)} {DENIED_SWAP} {self._library}, but {shown}. The library had sent it "
+                f"{say.op(number)} did not swap, according to {self._library}, but {shown}. The library had sent it "
                 "more than once, and reported only the last answer."
             )
 
@@ -81,7 +84,7 @@ class RepeatedWrites:
         for each in judged.evidence.anomalies:
             proof = each.explanation.partition(": ")[2]
             text = f"only a write that {self._library} sent more than once explains this: {proof}"
-            evidence.add(REPEATED_WRITE, lambda *explained: explained, each.ops, text)
+            evidence.add_stated(REPEATED_WRITE, each.ops, text, each.about)
         twice = judged.details["keys_broken"]
         details = {"denied_swaps": len(denied), "keys_written_twice": twice}
         if not evidence.counts:

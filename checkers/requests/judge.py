@@ -15,6 +15,7 @@ from quorumquake.checkers.requests.history import History, exchanges_in
 from quorumquake.checkers.requests.raw import judge_raw
 from quorumquake.checkers.requests.transactions import judge_records, judge_transactions
 from quorumquake.checkers.store.programs import STUCK, Violation
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.requests import UNANSWERED
 from quorumquake.harness.core.steps import StepOutcome, Trace
 from quorumquake.harness.core.text import printable
@@ -53,7 +54,8 @@ def _why_stopped(outcomes: Sequence[StepOutcome]) -> Iterator[Violation]:
         return
     last = outcome.sent[-1]
     if last.answer == {"error": UNANSWERED}:
-        yield Violation(STUCK, (step,), f"The store did not complete {last.call}, although only this program ran.")
+        words = f"The store did not complete {last.call}, although only this program ran."
+        yield Violation(STUCK, (step,), words, facts=Facts(kind=last.call))
     elif "Flashback" in last.call:
         yield Violation("wrong-error", (step,), f"The flashback failed: {printable(last.answer['error'], _SHOWN)}")
     # Shared locks on each other's primary keys hide the status of both (docs/findings/shared-lock-hides-commit.md).

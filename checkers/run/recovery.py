@@ -10,6 +10,7 @@ import numpy as np
 
 from quorumquake.checkers.invariants import Finding, Undecided
 from quorumquake.checkers.run.stats import clients_work
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import AWAIT_REPLICAS, SETTLE
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE
@@ -77,9 +78,10 @@ def recovery_times(history: History, *, with_unverified: bool = False) -> Times:
     return Times(faults[0].start_ns, last - end, *first)
 
 
+OF_REPLICAS: Final = "replicas"  # the only kind of slow recovery that is not about operations
 _MISSED: Final = {
     "success": "no operation had succeeded",
-    "replicas": "regions still lacked replicas",
+    OF_REPLICAS: "regions still lacked replicas",
     "throughput": "fewer operations succeeded than before the first fault",
 }
 
@@ -101,6 +103,6 @@ def find_slow_recovery(most_s: int, history: History, *, with_unverified: bool =
             raise Undecided(f"the throughput stayed below that of {before}, which are too few for a comparison")
         if (times.observed if took is None else took) > most_s * SECOND:
             when = "" if took is None else f"; it took {took / SECOND:.1f} s"
-            yield "slow-recovery", [], f"{most_s} s after the last fault, {missed}{when}"
+            yield "slow-recovery", [], f"{most_s} s after the last fault, {missed}{when}", Facts(kind=name)
         elif took is None:
             raise Undecided(f"the run ended {times.observed / SECOND:.0f} s after the last fault, when {missed}")

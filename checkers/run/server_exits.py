@@ -11,6 +11,7 @@ import msgspec
 
 from quorumquake.checkers.run.damage_exits import DamageExits
 from quorumquake.checkers.run.upgrade_steps import UPGRADE
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
@@ -126,8 +127,9 @@ def _at_our_failpoints(exits: Sequence[ServerExit], faults: Sequence[InjectedFau
 
 
 def _anomaly(name: str, ended: ServerExit, start_ns: int) -> Anomaly:
-    said = f": {ended.panic if ended.cause == 'crash' else ended.reason}" if ended.lines else ""
-    return Anomaly(name, [], f"{name}: the server {_describe(ended)}{said}", start_ns=start_ns, end_ns=ended.time)
+    facts = Facts.of_crash(ended.node, ended.panic if ended.cause == "crash" else ended.reason)
+    text = f"{name}: the server {_describe(ended)}" + (f": {facts.message}" if ended.lines else "")
+    return Anomaly(name, [], text, start_ns=start_ns, end_ns=ended.time, facts=facts)
 
 
 def _unexpected(each: ServerExit) -> str:

@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.invariants import Finding, Undecided
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import SETTLE, Op
 from quorumquake.harness.core.settling import SettleResult
 from quorumquake.harness.core.text import count
@@ -44,7 +45,8 @@ def find_stuck_locks(history: History) -> Iterator[Finding]:
     for each in result.survivors:
         if each.is_stuck:
             resolves = f"{each.resolves} acknowledged resolves in {each.for_ms / 1000:.0f} s"
-            yield "surviving-lock", [completion.index], f"{each.lock} has survived {resolves}"
+            facts = Facts(stored_keys=(each.lock.key,), transactions=(each.lock.start_ts,))
+            yield "surviving-lock", [completion.index], f"{each.lock} has survived {resolves}", facts
     if result.unsettled:
         named = result.unsettled[:MOST_NAMED]
         if more := len(result.unsettled) - len(named):

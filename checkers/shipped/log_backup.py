@@ -7,21 +7,21 @@ import re
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from quorumquake.checkers.backups.log import OVERWRITTEN
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import open_regular, read_if_sound
 
-_STORE: Final = re.compile(r"the store ([\w-]+) announced")
+_NAME_OF_STORE: Final = re.compile(r"[\w-]+")  # it becomes part of a path
 _FAILED: Final = b"backup steam do flush fail"  # spelled as in TiKV
 _DONE: Final = b"log backup flush done"
 _STARTED: Final = b"Welcome to TiKV"
 _QUEUED: Final = b"backup stream trigger flush task"
 _TAKEN: Final = b"min_ts prepared for flushing"
 _WITHOUT_TS: Final = b"[flush_ts=0]"
-_OVERWRITTEN_WITHOUT_TS: Final = f"overwrote the metadata {0:016X}-"  # the name begins with the flush's timestamp
+_FILE_WITHOUT_TS: Final = f"{0:016X}-"  # the name begins with the flush's timestamp
 _LOGICAL_BITS: Final = 18  # of a timestamp; the others are milliseconds
-_TIMESTAMPS: Final = re.compile(r"It announced (\d{1,20}) .*?, commit_ts (\d{1,20})\)")
 
 
 def announced_retried_flush(anomaly: Anomaly, record: RunRecord) -> bool:
@@ -35,16 +35,16 @@ def announced_retried_flush(anomaly: Anomaly, record: RunRecord) -> bool:
 
 def committed_behind_queued_flush(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether all missing writes committed while the flush that announced them waited in the store's queue."""
-    if (found := _TIMESTAMPS.search(anomaly.explanation)) is None:
+    if not (timestamps := anomaly.about.timestamps):
         return False
-    announced, first_commit = map(int, found.groups())
+    announced, first_commit = timestamps[0], timestamps[-1]
     before_s = ((announced - first_commit) >> _LOGICAL_BITS) / 1000
     return _log_shows(anomaly, record, lambda log: before_s < _waited_s(log, announced))
 
 
 def overwrote_flush_without_timestamp(anomaly: Anomaly, _: RunRecord) -> bool:
     """Return whether the missing writes were in an overwritten file whose flush had the timestamp 0: tikv#19267."""
-    return _OVERWRITTEN_WITHOUT_TS in anomaly.explanation
+    return anomaly.about.kind == OVERWRITTEN and anomaly.about.file.startswith(_FILE_WITHOUT_TS)
 
 
 def flushed_without_timestamp(anomaly: Anomaly, record: RunRecord) -> bool:
@@ -56,11 +56,11 @@ def flushed_without_timestamp(anomaly: Anomaly, record: RunRecord) -> bool:
 
 def _log_shows(anomaly: Anomaly, record: RunRecord, is_shown: Callable[[Iterable[bytes]], bool]) -> bool:
     """Ask a question of the log of the store that an anomaly names. Without a readable log, the answer is no."""
-    store = _STORE.search(anomaly.explanation)
-    if store is None or record.folder is None:
+    store = anomaly.about.node
+    if not _NAME_OF_STORE.fullmatch(store) or record.folder is None:
         return False
     try:
-        with open_regular(record.folder.logs / f"{store[1]}.log") as log:
+        with open_regular(record.folder.logs / f"{store}.log") as log:
             return is_shown(log)
     except (OSError, ValueError):
         return False

@@ -17,9 +17,7 @@ from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.server_exits import DISK_FULL
 from quorumquake.harness.history.traced_request import TracedRequest
 
-_NODE: Final = re.compile(r"the server (\S+) ")
 _LOGGED_AT: Final = re.compile(r"\d{4}/\d\d/\d\d [\d:.]+ [+-][\d:]+")
-_FILE: Final = re.compile(r'(?:\[location=|"location":")([^]":]+):\d+')
 _CONTEXT_REGION: Final = re.compile(r"\bregion_id=>(\d+)")  # releases up to 8.5 log no context
 _LOGGED_REGION: Final = re.compile(r'\bregion_id(?:=|":"?)(\d+)')
 
@@ -38,16 +36,19 @@ _NEVER_LEFT: Final = re.compile(r"no available connections|connection error|conn
 
 
 class _Panic(NamedTuple):
-    """The store that panicked, when it ended in ns of the history, and the source file of the panic."""
+    """The store that panicked, when it ended in ns of the history, and the source file and the message of its panic."""
 
     node: str
     time: int
     file: str
+    message: str
 
 
 def _panic_of(anomaly: Anomaly) -> _Panic | None:
-    node, file = _NODE.search(anomaly.explanation), _FILE.search(anomaly.explanation)
-    return _Panic(node[1], anomaly.end_ns, file[1]) if node and file and anomaly.end_ns is not None else None
+    facts = anomaly.about
+    if not facts.node or not facts.place or anomaly.end_ns is None:
+        return None
+    return _Panic(facts.node, anomaly.end_ns, facts.place.partition(":")[0], facts.message)
 
 
 def lost_read_index(anomaly: Anomaly, record: RunRecord) -> bool:
@@ -56,13 +57,13 @@ def lost_read_index(anomaly: Anomaly, record: RunRecord) -> bool:
     The bug needs a second read in that region. If the panic names no region, such a pair must identify one.
     """
     panic = _panic_of(anomaly)
-    if not (panic and _OF_PEERS.search(panic.file) and _NO_READ_INDEX in anomaly.explanation and record.trace):
+    if not (panic and _OF_PEERS.search(panic.file) and _NO_READ_INDEX in panic.message and record.trace):
         return False
     addresses = record.addresses.get(panic.node, ())
     recent = record.trace.between(panic.time - _LONGEST_READ, panic.time)
     held = _held_reads([each for each in recent if each.store in addresses], panic.time)
     regions = {each.region for each in held if "read-committed" in each.modes}
-    if named := _CONTEXT_REGION.search(anomaly.explanation):
+    if named := _CONTEXT_REGION.search(panic.message):
         return int(named[1]) in regions
     reads = Counter(each.region for each in held)
     return any(reads[region] > 1 for region in regions)
@@ -94,7 +95,7 @@ def _failed(request: TracedRequest) -> bool:
 def wrote_snapshot_to_full_disk(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether a fault had filled the store's disk, and the log blames the full disk for the failed snapshots."""
     panic = _panic_of(anomaly)
-    message, logged_at = _NO_SNAPSHOT.search(anomaly.explanation), _LOGGED_AT.search(anomaly.explanation)
+    message, logged_at = _NO_SNAPSHOT.search(anomaly.about.message), _LOGGED_AT.search(anomaly.about.message)
     if not (panic and message and logged_at and record.folder and _OF_RAFT.search(panic.file)):
         return False
     filled = (each for each in record.faults if kind_row(each.kind).disk == "fills" and panic.node in each.targets)

@@ -75,7 +75,7 @@ def recognise_program(
     if program.requests:  # their clients avoid the other bugs that we know
         candidates = {"deleted-key-ttl": True} if isinstance(found, Violation) and found.about == DELETE_MARK else {}
     elif isinstance(found, str) or found.rule == CRASH:
-        text = found if isinstance(found, str) else found.explanation
+        text = found if isinstance(found, str) else found.message
         is_proven = bool(_PANIC_OF_ROLLBACK.search(text)) and _repeats_lock_and_prewrite(program)
         if not is_proven:
             return resembled_crash(text, versions)
@@ -98,7 +98,7 @@ def resembled_crash(text: str, versions: Sequence[str]) -> Recognition | None:
     """Return the known bug of these versions of TiKV whose panic a crash beside programs resembles, if there is one."""
     for finding in shipped_findings().values():
         symptom = finding.symptom
-        has_symptom = symptom and CRASH in symptom.anomalies and not symptom.fault and contains(text, symptom.text)
+        has_symptom = symptom and CRASH in symptom.anomalies and not symptom.fault and contains(text, symptom.message)
         if has_symptom and (label := finding.resemblance(versions)):
             return label
     return None

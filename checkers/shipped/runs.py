@@ -73,16 +73,16 @@ def _has_symptom(anomaly: Anomaly, record: RunRecord, finding: ShippedFinding) -
         return False
     if finding.id in _SIGNS and not _SIGNS[finding.id](anomaly, record):
         return False
-    return contains(" ".join([anomaly.explanation, *(anomaly.lines or ())]), symptom.text)
+    facts = anomaly.about
+    quoted = " ".join([facts.message, *(anomaly.lines or ())])
+    return symptom.kind in ("", facts.kind, anomaly.rule) and contains(quoted, symptom.message)
 
 
 def _lost_manifest_with_power(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether PD finds LevelDB's manifest empty, and the last fault of its disk was a verified power loss."""
     last = (each for each in record.faults if each.start_ns == anomaly.start_ns)
     nodes = [node for each in last if each.kind.endswith("power-loss") and each.verified for node in each.targets]
-    return _EMPTY_MANIFEST in anomaly.explanation and any(
-        f"the server {node} " in anomaly.explanation for node in nodes
-    )
+    return _EMPTY_MANIFEST in anomaly.about.message and anomaly.about.node in nodes
 
 
 def _denied_pipelined_commit_at_deadline(anomaly: Anomaly, record: RunRecord) -> bool:
@@ -118,7 +118,7 @@ def _resent_raw_write(anomaly: Anomaly, record: RunRecord) -> bool:
     The checker reports this anomaly only if TiKV is linearizable with each such request as a write of its own.
     """
     operations = [(record.history.op(invoked), record.completion(invoked)) for invoked in anomaly.ops]
-    if DENIED_SWAP in anomaly.explanation:
+    if anomaly.about.kind == DENIED_SWAP:
         return was_refused_in_retry(*operations[0])
     keys = set(record.resent_keys)
     for entries in operations:

@@ -11,7 +11,9 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
-from quorumquake.checkers.invariants import Finding
+from quorumquake.checkers.invariants import Finding, FindingWithFacts
+from quorumquake.checkers.mentions import naming
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import COLD_KEYS, Op
 from quorumquake.harness.core.text import count, either
 from quorumquake.harness.core.time import SECOND
@@ -39,7 +41,7 @@ class ColdKeyLedger:
         self._reported: set[tuple[int, int]] = set()
         self._lone_puts: deque[Op] = deque(maxlen=_RECENT_PUTS)  # the successful ones, the newest first
 
-    def observe(self, op: Op) -> list[Finding]:
+    def observe(self, op: Op) -> list[FindingWithFacts]:
         """Track an invocation or completion on the cold keys; return a finding for each newly seen wrong value.
 
         Cold keys are rarely written keys beside the workload, which show whether compactions damage old data.
@@ -60,7 +62,8 @@ class ColdKeyLedger:
         if step["do"] == LONE_GET:
             return self._judge_lone_get(op)
         if "lost" in step:
-            return [(CHANGED, [op.index], f"{_reader(op)} found a version without its value: {step['lost']}")]
+            facts = Facts.of_message(str(step["lost"]))
+            return [(CHANGED, [op.index], f"{_reader(op)} found a version without its value: {facts.message}", facts)]
         wrong = [
             (key, version)
             for key, version in enumerate(step.get("versions", ()))
@@ -69,7 +72,7 @@ class ColdKeyLedger:
         self._reported.update(wrong)
         return [self._explain(op, key, version) for key, version in wrong]
 
-    def _judge_lone_get(self, read: Op) -> list[Finding]:
+    def _judge_lone_get(self, read: Op) -> list[FindingWithFacts]:
         """Return a finding if a read of the lone key misses a write that had committed at its timestamp."""
         ts = read.value["ts"]
         version = read.value["version"]
@@ -81,16 +84,17 @@ class ColdKeyLedger:
             f"{_reader(read)} found {_in_words(version)} in cold key {LONE_KEY}, at the replica's safe timestamp {ts}: "
             f"step {due.value['id']} had written the key at {due.value['commit_ts']}"
         )
-        return [(CHANGED, [due.index, read.index], text)]
+        return [(CHANGED, [due.index, read.index], text, naming(LONE_KEY, at=[ts, due.value["commit_ts"]]))]
 
-    def _explain(self, read: Op, key: int, version: int) -> Finding:
+    def _explain(self, read: Op, key: int, version: int) -> FindingWithFacts:
         allowed = either([_in_words(each) for each in sorted(self._allowed.get(key, {ABSENT}))])
         text = f"{_reader(read)} found {_in_words(version)} in cold key {key}, and not {allowed}"
         if (write := self._written.get(key)) is None:
-            return CHANGED, [read.index], text
+            return CHANGED, [read.index], text, naming(key)
         did = "deleted" if write.value["do"] == "delete" else "written"
         age = f"{(read.time - write.time) / SECOND:.0f} s before"
-        return CHANGED, [write.index, read.index], f"{text}: step {write.value['id']} had {did} the key {age}"
+        text += f": step {write.value['id']} had {did} the key {age}"
+        return CHANGED, [write.index, read.index], text, naming(key)
 
 
 def _reader(read: Op) -> str:

@@ -15,6 +15,7 @@ import msgspec
 from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.kinds import BANK, LIST_APPEND, REGISTER
+from quorumquake.checkers.mentions import naming
 from quorumquake.checkers.run.outline import closing_reads
 from quorumquake.harness.core.op import AGAIN, Op
 from quorumquake.harness.core.time import SECOND
@@ -103,7 +104,8 @@ class OldEpoch:
         if what:
             age = f"{(read.time - self._state.closed_ns) / SECOND:,.0f} s after epoch {self._number} was closed"
             text = f"{age}, a read (index {invoked} of the common history) shows that {what}"
-            found.add(CHANGED, lambda: ([invoked], f"{text}. No write of unknown outcome explains this."))
+            text += ". No write of unknown outcome explains this."
+            found.add_stated(CHANGED, [invoked], text, naming(*wrong[:1]))
         return len(keys)
 
     def _explains(self, key: Any, before: Any, now: Any) -> bool:

@@ -37,6 +37,7 @@ import msgspec
 from quorumquake.checkers.feed.of_programs import judge_streams
 from quorumquake.checkers.store.lost_locks import LOST_LOCK, find_lost_lock
 from quorumquake.checkers.store.program_replay import ProgramTxn, ReturnedValue, replay
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.steps import (
     ABSENT,
     INITIAL,
@@ -67,6 +68,7 @@ class Violation(msgspec.Struct, frozen=True):
         about: what else two violations of single requests must share to be one: a build, a change or a cause.
         former_rule: the name that an earlier release gave this violation, if it was another. Entries of ``--known``
             and stored searches may have that name.
+        facts: those of a crash, or the kind of a hang; otherwise unset.
     """
 
     rule: str
@@ -75,6 +77,12 @@ class Violation(msgspec.Struct, frozen=True):
     by_library: bool = False
     about: str = ""
     former_rule: str = ""
+    facts: Facts | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def message(self) -> str:
+        """The panic of a crash; otherwise empty."""
+        return self.facts.message if self.facts else ""
 
     @property
     def likeness(self) -> tuple[str, bool, str]:

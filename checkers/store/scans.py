@@ -24,6 +24,7 @@ from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from quorumquake.checkers.invariants import Finding
+from quorumquake.checkers.mentions import naming
 from quorumquake.checkers.seen import read_timestamp
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, READ, STALE_READ, Op
 from quorumquake.harness.history.columns import OK_CODE
@@ -246,8 +247,9 @@ def find_wrong_scans(history: History) -> Iterator[Finding]:
                 keys += " and more"
             noun = "keys" if len(others) > 1 else "key"
             text += f"; the same holds for {noun} {keys}"
+        named = [case.key for case in (first, *others[:_NAMED]) if case.anomaly != WRONG_SCAN]
         proof = [first.write.begin] if first.write and first.write is not _SETUP else []
-        yield first.anomaly, [*proof, first.read.begin], text
+        yield first.anomaly, [*proof, first.read.begin], text, naming(*named)
 
 
 def _name_read(history: History, read: ReadResult) -> str:

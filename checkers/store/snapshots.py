@@ -29,6 +29,7 @@ from quorumquake.checkers.anomalies import rules_out
 from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import Finding
+from quorumquake.checkers.mentions import naming
 from quorumquake.checkers.seen import Key, SeenTxn
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import NEMESIS, transactions_in
@@ -157,8 +158,8 @@ class Snapshots:
                 named |= "writer" in notes  # older versions noted neither writers nor timestamps of reads
         timelines.sort(txns)
         evidence = FoundAnomalies(history.pair)
-        for name, positions, text in _Contradictions(history, timelines, txns):
-            evidence.add(name, lambda *explained: explained, positions, text)
+        for finding in _Contradictions(history, timelines, txns):
+            evidence.add_stated(*finding)
         dated = sum(txn.read_ts is not None for txn in txns)
         broken = {model for name in evidence.counts for model in rules_out(name)}
         is_allowed = bool(context.models) and broken.isdisjoint(context.models)
@@ -194,7 +195,7 @@ class _Contradictions:
         for txn in self._txns:
             if txn.read_ts is not None and txn.commit_ts is not None and txn.commit_ts <= txn.read_ts:
                 text = f"{self._name(txn.position)} read at timestamp {txn.read_ts}, but committed at {txn.commit_ts}"
-                yield "commit-before-start", [txn.position], text
+                yield "commit-before-start", [txn.position], text, naming(at=[txn.read_ts, txn.commit_ts])
 
     def _duplicates(self) -> Iterator[Finding]:
         for key, versions in self._timelines.versions.items():
@@ -202,7 +203,7 @@ class _Contradictions:
                 if one.commit_ts == two.commit_ts:
                     text = f"{self._name(one.position)} and {self._name(two.position)} both wrote key {key!r}"
                     text += f" and committed at timestamp {one.commit_ts}"
-                    yield "duplicate-commit-ts", [one.position, two.position], text
+                    yield "duplicate-commit-ts", [one.position, two.position], text, naming(key, at=[one.commit_ts])
 
     def _misordered(self) -> Iterator[Finding]:
         """Find transactions that read one version of a key and, by the timestamps, replaced another."""
@@ -219,11 +220,12 @@ class _Contradictions:
                     continue
                 text = f"{self._name(txn.position)} committed at {txn.commit_ts}, and replaced the version of key "
                 text += f"{key!r} that was committed at {seen}" if seen >= 0 else f"{key!r} that did not exist yet"
+                facts = naming(key, at=[txn.commit_ts, seen, other and other.commit_ts])
                 if other:
                     text += f", although {self._name(other.position)} had written the key at {other.commit_ts}"
-                    yield "commit-order", [txn.position, other.position], text
+                    yield "commit-order", [txn.position, other.position], text, facts
                 else:
-                    yield "commit-order", [txn.position], f"{text}, which is not earlier"
+                    yield "commit-order", [txn.position], f"{text}, which is not earlier", facts
 
     def _aborted_reads(self) -> Iterator[Finding]:
         """Find reads of what a failed operation wrote."""
@@ -242,7 +244,8 @@ class _Contradictions:
                 if (key, writer) in failed and not self._timelines.has_commit(writer) and writer not in reused:
                     failure = failed[key, writer]
                     text = f"{self._name(txn.position)} read the version of key {key!r} that {self._name(failure)}"
-                    yield "G1a", [txn.position, failure], f"{text} wrote, although that operation failed"
+                    text += " wrote, although that operation failed"
+                    yield "G1a", [txn.position, failure], text, naming(key)
 
     def _misreads(self) -> Iterator[Finding]:
         """Find reads that do not fit their timestamps: first the stale ones, then those of the future."""
@@ -259,11 +262,13 @@ class _Contradictions:
                     continue
                 if seen > ts:
                     text = f"{self._read(txn, key)}, and got a version that was committed later, at {seen}"
-                    future.append(("future-read", [txn.position], text))
+                    future.append(("future-read", [txn.position], text, naming(key, at=[ts, seen])))
                 elif missed := self._missed(txn, key, seen, ts):
                     got = f"got the version committed at {seen}" if seen >= 0 else "found it absent"
                     other = f"although {self._name(missed.position)} had written it at {missed.commit_ts}"
-                    yield "stale-read", [txn.position, missed.position], f"{self._read(txn, key)} and {got}, {other}"
+                    text = f"{self._read(txn, key)} and {got}, {other}"
+                    facts = naming(key, at=[ts, seen, missed.commit_ts])
+                    yield "stale-read", [txn.position, missed.position], text, facts
         yield from future
 
     def _read(self, txn: SeenTxn, key: Key) -> str:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from quorumquake.checkers.invariants import Finding
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE
 from quorumquake.harness.history.history import History
@@ -32,8 +33,13 @@ def find_wrong_values(may_be_collected: Callable[[History, Op], bool], history: 
     """
     for op in failed_at_values(history):
         who = f"the {op.f} by process {op.process}"
-        details = op.error[-1] if isinstance(op.error, list) else op.error
+        facts = Facts.of_message(str(op.error[-1] if isinstance(op.error, list) else op.error))
         if op.error_word == DAMAGED:
-            yield DAMAGED, [op.index], f"{who} read a value that was never written: {details}"
+            yield DAMAGED, [op.index], f"{who} read a value that was never written: {facts.message}", facts
         elif not may_be_collected(history, op):
-            yield LOST, [op.index], f"{who} found a version without its value, above the safe point: {details}"
+            yield (
+                LOST,
+                [op.index],
+                f"{who} found a version without its value, above the safe point: {facts.message}",
+                facts,
+            )

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding
+from quorumquake.checkers.mentions import naming
 from quorumquake.harness.core.op import FAIL, HIGHEST, INVOKE, OK, WEAK_READS, Op
 from quorumquake.harness.history.history import History
 
@@ -39,14 +40,15 @@ def find_wrong_reads(history: History) -> Iterator[Finding]:
 def _judge(read: Op, key: int, value: Any, writes: Mapping[tuple[int, int], Op], due: Op | None) -> Finding | None:
     how = "at the highest timestamp" if read.f == HIGHEST else "at read committed"
     got = f"a get of key {key} {how} returned {'nothing' if value is None else repr(value)}"
+    facts = naming(key)
     write = writes.get((key, value)) if isinstance(value, int) else None
     if value is not None and write is None:
-        return "uncommitted-read", [read.index], f"{got}, which no transaction had begun to write there"
+        return "uncommitted-read", [read.index], f"{got}, which no transaction had begun to write there", facts
     if write and write.type == FAIL:
-        return "uncommitted-read", [write.index, read.index], f"{got}, although the write of that value failed"
+        return "uncommitted-read", [write.index, read.index], f"{got}, although the write of that value failed", facts
     if due and (write is None or 0 < _commit_ts(write) < _commit_ts(due)):
         later = f"the later write of {dict(due.value)[key]} had been acknowledged"
-        return "outdated-answer", [due.index, read.index], f"{got}, although {later}"
+        return "outdated-answer", [due.index, read.index], f"{got}, although {later}", facts
     return None
 
 

@@ -41,6 +41,7 @@ from array import array
 from typing import Any, Final, NamedTuple
 
 import numpy as np
+from msgspec import UNSET, UnsetType
 
 from quorumquake.checkers.anomalies import rules_out
 from quorumquake.checkers.arrays import running_total
@@ -49,7 +50,9 @@ from quorumquake.checkers.bank.strict_serializability import old_snapshots
 from quorumquake.checkers.bank.transactions import INITIAL_ID, SENTINELS
 from quorumquake.checkers.bank.versions import BankFacts
 from quorumquake.checkers.graph.dsg import NEVER, Dependencies, Intervals, joined
+from quorumquake.checkers.mentions import naming
 from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import ABSENT
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.verdict import Anomaly
@@ -216,9 +219,9 @@ def who(one: Any) -> str:
     return f"T{one[ID]} (index {one[INVOKED]}, process {one[PROCESS]}, {F_NAMES[one[F]]})"
 
 
-def anomaly_of(name: str, one: Any, text: str) -> Anomaly:
+def anomaly_of(name: str, one: Any, text: str, facts: Facts | UnsetType = UNSET) -> Anomaly:
     """Return the anomaly ``name``, explained by ``text``, for the operation encoded in the row of integers ``one``."""
-    return Anomaly(name, [int(one[INVOKED])], f"{name}: {text}", rules_out=rules_out(name))
+    return Anomaly(name, [int(one[INVOKED])], f"{name}: {text}", rules_out=rules_out(name), facts=facts)
 
 
 class Admitted(NamedTuple):
@@ -399,7 +402,7 @@ def _below(name: str, one: Any, row: Any, floor: int) -> Anomaly:
         f"{who(one)} {did} version {row[VERSION]} of account {row[ACCOUNT]} (by operation {row[WRITER]}), "
         f"but another operation had brought about version {floor} before it began."
     )
-    return anomaly_of(name, one, text)
+    return anomaly_of(name, one, text, naming(row[ACCOUNT]))
 
 
 def foldable(window: HistoryWindow, facts: BankFacts, graph: Dependencies, intervals: Intervals, cut: int) -> Mask:

@@ -9,6 +9,7 @@ from typing import Any, Final
 import numpy as np
 
 from quorumquake.checkers.graph.explain import GraphNarrator
+from quorumquake.checkers.mentions import mention_key, mention_op
 from quorumquake.checkers.txn.columns import ELEMENT, HIDDEN, micro_op_name
 from quorumquake.checkers.txn.facts import Facts
 from quorumquake.harness.core.interfaces import HistoryLike
@@ -65,7 +66,7 @@ class TxnNarrator(GraphNarrator):
         if len(shown) > _MICRO_OPS:
             shown[_MICRO_OPS - 1 :] = [f"and {len(shown) - _MICRO_OPS + 1} more"]
         what = ", ".join(shown) or "nothing"
-        return f"{self.name(txn)} (index {self._index(txn)}, process {int(txns.process[txn])}: {what})"
+        return f"{self.name(txn)} (index {mention_op(self._index(txn))}, process {int(txns.process[txn])}: {what})"
 
     def _index(self, txn: int) -> int:
         return self.history.number(int(self.invocation[txn]))
@@ -82,7 +83,7 @@ class TxnNarrator(GraphNarrator):
 
     def key(self, row: int) -> str:
         """Return the key of micro-operation number ``row`` as text: ``key 7``."""
-        return f"key {value_text(self.micro_op(row)[1])}"
+        return f"key {value_text(mention_key(self.micro_op(row)[1]))}"
 
     def value(self, row: int) -> str:
         """Return the value that micro-operation number ``row`` read or wrote, as text."""

@@ -24,6 +24,7 @@ from quorumquake.harness.history.run_folder import (
     read_if_sound,
     read_json,
 )
+from quorumquake.harness.outcomes.older_sentences import is_older
 
 TALLY: Final = "tally.json"
 ROUNDS: Final = "rounds"
@@ -41,12 +42,17 @@ class Tally(msgspec.Struct):
         workload: the workload of all trials; None if the search draws it, or has none.
         given: the options that the user has fixed for all trials.
         drawn: how far the search has drawn; a continued one draws what follows.
+        has_facts: as in ``Results``.
     """
 
     seed: Count
     workload: str | None
     given: dict[str, Any]
     drawn: Count = 0
+    has_facts: bool = True
+
+    def add_facts(self) -> None:
+        """Complete a tally of a release that stored no facts."""
 
 
 T = TypeVar("T", bound=Tally)
@@ -91,6 +97,8 @@ def read_tally(folder: Path, type_: type[T]) -> T:
         raise UsageError(f"{folder} has no {TALLY}: fuzz repeated a file there, or was too old to keep one")
     if tally is None:
         raise UsageError(f"--resume needs the folder of a search, and {folder} has no {TALLY}")
+    if is_older(folder / TALLY):
+        tally.add_facts()
     return tally
 
 

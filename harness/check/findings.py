@@ -9,8 +9,9 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import ANOMALIES, failing_option
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import CRASHES, FAILED, SIGNATURE, UNKNOWN, Finding, crash_signature
+from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
 from quorumquake.harness.core.known import without_numbers
+from quorumquake.harness.core.panics import SIGNATURE, panic_signature
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.reports.wording import leading_first, note_of
@@ -31,7 +32,7 @@ def sort_of(anomaly: Anomaly) -> str:
     A lost write shows as a stale read, a lost update or a wrong total, so all wrong data is of one sort.
     """
     if anomaly.name in CRASHES:
-        return f"{anomaly.name} {crash_signature(anomaly.explanation)}".rstrip()
+        return f"{anomaly.name} {panic_signature(anomaly.about.message)}".rstrip()
     if anomaly.rule:
         return f"{anomaly.name} {anomaly.rule}"
     checkers = ANOMALIES[anomaly.name].checkers if anomaly.name in ANOMALIES else ""
@@ -76,7 +77,7 @@ def reported_findings(results: Results) -> list[Finding]:
 def finding_of(anomaly: Anomaly) -> Finding:
     """Return the finding that this anomaly leads."""
     text = " ".join(anomaly.explanation.removeprefix(f"{anomaly.name}: ").split())
-    signature = crash_signature(text) if anomaly.name in CRASHES else anomaly.rule or ""
+    signature = panic_signature(anomaly.about.message) if anomaly.name in CRASHES else anomaly.rule or ""
     summary = printable(_BACKTRACE.sub("", text), _SUMMARY)
     return Finding(anomaly.name, signature, summary, recognised=anomaly.recognised or None)
 

@@ -20,6 +20,7 @@ from quorumquake.harness.history.epoch_folder import EpochFolder, common_history
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, write_whole
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.outcomes.older_sentences import with_facts
 
 T = TypeVar("T")
 
@@ -40,7 +41,7 @@ class Checked(NamedTuple):
         """Read the results and the summary from the folder of an epoch; None if a file is missing or damaged."""
         results = _read(epoch.results, Results)
         summary = _read(epoch.summary, EpochSummary)
-        return Checked(results, summary) if results and summary else None
+        return Checked(with_facts(results, epoch.results), summary) if results and summary else None
 
 
 def check_epoch(check: Check, history: History, run: RunFolder) -> Checked:

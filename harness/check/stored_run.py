@@ -17,6 +17,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.traces import TRACE_SEED
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, read_regular
+from quorumquake.harness.outcomes.older_sentences import with_facts
 from quorumquake.harness.system.version import own_version
 from quorumquake.workloads.parts.registry import source_folder, use_source_folder
 
@@ -57,7 +58,7 @@ def read_description(folder: RunFolder) -> Any:
 
 def read_results(folder: RunFolder) -> Results:
     """Read the results of a run. If they are missing, damaged or in a newer format, the run counts as not judged."""
-    results = read_if_sound(folder.results, Results) or Results()
+    results = with_facts(read_if_sound(folder.results, Results) or Results(), folder.results)
     return results if results.schema_version <= Results().schema_version else Results()
 
 

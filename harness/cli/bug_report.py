@@ -140,7 +140,8 @@ def _report_programs(folder: Path, out: Path, announcer: Announcer, *, with_clus
     source = search_folder_at(folder) or folder
     result = read_result(source)
     finding = next((each for each in result.findings if Path(each.folder) == folder), None)
-    if finding is None and not result.loose_crashes():
+    loose = result.loose_crashes()
+    if finding is None and not loose:
         raise UsageError(f"{folder} is not the folder of a finding of fuzz")
     hides_cluster = not parse_cluster(result.cluster).owned and not with_cluster_details
     tracker = program_tracker(result, finding)
@@ -148,7 +149,7 @@ def _report_programs(folder: Path, out: Path, announcer: Announcer, *, with_clus
     with _clean_copy(RunFolder(source), out, hides_cluster=hides_cluster) as copy:
         copy.fill_from_fuzz(folder.name if finding else "")
         _write_files(copy, facts, None, tracker, out)
-    about = finding.listed_as() if finding else Finding(CRASH, "", result.loose_crashes()[0])
+    about = finding.listed_as() if finding else Finding(CRASH, loose[0].signature, loose[0].sentence)
     return _Written(about, facts, [*known_advice([program_anomaly(finding)]), tracker.advice()])
 
 

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import re
+from typing import Final
+
 import msgspec
 
+from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.rules import BROKEN_RULE, BrokenRule
+
+_HEXADECIMAL: Final = re.compile(r"(?:[0-9a-fA-F]{2})+")
 
 
 class Edge(msgspec.Struct, frozen=True):
@@ -31,13 +37,6 @@ class FaultSpan(msgspec.Struct, frozen=True):
     targets: list[str]
     start_ns: int
     end_ns: int
-
-
-class Facts(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What an anomaly is about. Code reads these fields, and never the explanation, whose words may change."""
-
-    nodes: tuple[str, ...] = ()
-    regions: tuple[int, ...] = ()
 
 
 class Anomaly(msgspec.Struct, frozen=True):
@@ -81,6 +80,7 @@ class Anomaly(msgspec.Struct, frozen=True):
         """Return one anomaly for all breaches of a rule that have the same cause. It rules out no model."""
         first = broken.breaches[0]
         sentences = [f"{BROKEN_RULE}: the rule {broken.label} was broken.", first.explanation, *broken.doubts()]
+        keys = (bytes.fromhex(first.key).decode("latin-1"),) if _HEXADECIMAL.fullmatch(first.key) else ()
         return Anomaly(
             BROKEN_RULE,
             [],
@@ -89,6 +89,9 @@ class Anomaly(msgspec.Struct, frozen=True):
             end_ns=first.time_ns,
             recognition=broken.recognised or msgspec.UNSET,
             rule=broken.label,
+            facts=Facts(
+                regions=(first.region,), stored_keys=keys, transactions=(first.start_ts,) if first.start_ts else ()
+            ),
         )
 
     @property
@@ -99,4 +102,4 @@ class Anomaly(msgspec.Struct, frozen=True):
     @property
     def about(self) -> Facts:
         """The stores, regions, keys and other facts that the explanation names."""
-        return self.facts or Facts()
+        return self.facts or NO_FACTS

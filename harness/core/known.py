@@ -17,6 +17,10 @@ _VARYING: Final = re.compile(
     r"|0x[0-9a-f]+|(?<!\w)[+-]?\d+|\b(?=\w*\d)[0-9a-f]+\b|\d+",
     re.IGNORECASE,
 )
+# How runs and ``fuzz`` introduce a line of a server's log.
+_INTRODUCTION: Final = re.compile(
+    r".*?(?:\(exit code [^)]*\)(?:\.(?: |$)|[^:]*(?:: |$))|only this program ran: |at the failpoint [^:]*?(?:: |\. ))"
+)
 
 
 class KnownAnomaly(msgspec.Struct, frozen=True):
@@ -118,6 +122,16 @@ def contains(text: str, pattern: str) -> bool:
             return False
         place += len(part)
     return True
+
+
+def quoted_line(sentence: str) -> str:
+    """Return the line of a server's log that a sentence about a crash quotes; empty if it quotes none.
+
+    Only the texts of ``--known`` and the files of earlier releases need this. All other code reads ``Facts.message``.
+    """
+    text = " ".join(sentence.split())
+    introduction = _INTRODUCTION.match(text)
+    return text[introduction.end() :] if introduction else text
 
 
 def without_numbers(text: str) -> str:

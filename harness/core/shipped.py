@@ -30,14 +30,16 @@ class Symptom(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     Attributes:
         anomalies: the names that the anomaly may have.
-        text: a part of its explanation, or of the last lines of a driver; ``*`` stands for any text.
+        kind: its ``Facts.kind``, or the label of its rule.
+        message: a part of its ``Facts.message``, or of the last lines of a driver; ``*`` stands for any text.
         fault: a word that the kind or the plan of a fault of the run must have.
         commits: the values that ``--commit`` may have; any if there are none.
         setting: a line of TOML that the settings of the stores must have, if the run has recorded them.
     """
 
     anomalies: tuple[str, ...]
-    text: str = ""
+    kind: str = ""
+    message: str = ""
     fault: str = ""
     commits: tuple[str, ...] = ()
     setting: str = ""

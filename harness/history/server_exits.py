@@ -10,8 +10,10 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from quorumquake.harness.core.finding import panic_signature
+from quorumquake.harness.core.anomaly import Anomaly
+from quorumquake.harness.core.finding import CRASHES
 from quorumquake.harness.core.known import without_numbers
+from quorumquake.harness.core.panics import panic_signature
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.panic_words import FATAL, TRACE, OwnWords, is_further_panic, own_words
 from quorumquake.harness.history.run_folder import read_json
@@ -210,6 +212,10 @@ class ServerExit(msgspec.Struct):
     def disk_error(self) -> str:
         """The last words which say that its disk is full or hangs; empty if there are none."""
         return next((line for line in self.last_words if DISK_FULL.search(line) or DISK_HANGS.search(line)), "")
+
+    def is_reported_by(self, anomaly: Anomaly) -> bool:
+        """Return whether an anomaly is about this exit."""
+        return anomaly.name in CRASHES and (anomaly.about.node, anomaly.end_ns) == (self.node, self.time)
 
     def describe(self) -> str:
         """Say what happened, in a sentence without a full stop: ``kv2 crashed at 12.3 s (exit code 1)``."""

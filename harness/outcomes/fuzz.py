@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -15,16 +16,37 @@ from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.checkers.shipped.programs import resembled_crash
 from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import Finding, crash_signature, quoted_line
-from quorumquake.harness.core.known import KnownAnomaly, Recognition
+from quorumquake.harness.core.facts import NO_FACTS, Facts
+from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.known import KnownAnomaly, Recognition, quoted_line
+from quorumquake.harness.core.panics import panic_signature
 from quorumquake.harness.core.steps import SUBSCRIBE, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
+from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.known import entries_of
 from quorumquake.harness.outcomes.listed import ListedFinding
 
 MOST_UNSTABLE: Final = 0.05  # of the programs in lockstep
 _OF_LIBRARY: Final = {"fail": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN, "ignore": ExitCode.VALID}
+
+
+class Crash(NamedTuple):
+    """A server that crashed beside programs."""
+
+    sentence: str
+    facts: Facts
+
+    @staticmethod
+    def of(ended: ServerExit) -> Crash:
+        """Return the crash with a sentence on the server's exit, followed by the cause from its log."""
+        facts = Facts.of_crash(ended.node, " ".join(ended.evidence))
+        return Crash(" ".join(filter(None, (f"{ended.describe()}.", facts.message))), facts)
+
+    @property
+    def signature(self) -> str:
+        """What two crashes share if they have the same panic."""
+        return panic_signature(self.facts.message)
 
 
 class FuzzFinding(msgspec.Struct):
@@ -105,7 +127,7 @@ class FuzzFinding(msgspec.Struct):
     def listed_as(self, cluster_options: Sequence[str] = ()) -> Finding:
         """Return the ``Finding`` that all campaigns share. There a crash has the signature of its panic."""
         explanation = self.violation.explanation
-        signature = crash_signature(explanation) if self.anomaly == CRASH else self.signature
+        signature = panic_signature(self.violation.message) if self.anomaly == CRASH else self.signature
         program = f"{Path(self.folder).name}/program.json"
         options, steps = tuple(cluster_options), len(self.trace.program.steps)
         return Finding(
@@ -130,7 +152,9 @@ class FuzzResult(msgspec.Struct):
         median_s: the median duration of the programs that changed no region or leader.
         steps: how many steps of each kind succeeded.
         errors: why programs did not run to their end, and how often.
-        crashes: a sentence for each server that crashed. A crash ends the search.
+        crashes: a sentence for each server that crashed. A crash ends the search. Change it through ``add_crashes``.
+        crash_facts: the facts of each of these.
+        has_facts: as in ``Results``.
         failure: any other reason why the search ended early.
         added_settings: this and the next two fields say how the servers' settings differ from the user's files.
         client: the version of client-go.
@@ -184,6 +208,8 @@ class FuzzResult(msgspec.Struct):
     unstable: int = 0
     diverged: int = 0
     not_compared: list[str] = []
+    crash_facts: list[Facts] = []
+    has_facts: bool = True
 
     def __post_init__(self) -> None:
         if self.client_anomalies not in _OF_LIBRARY:
@@ -207,11 +233,22 @@ class FuzzResult(msgspec.Struct):
         """Return the command that repeats a finding."""
         return shlex.join(["quorumquake", "fuzz", str(Path(finding.folder) / "program.json"), *self.cluster_options])
 
-    def loose_crashes(self) -> list[str]:
-        """Return one of ``crashes`` for each different panic that no program explains."""
+    def all_crashes(self) -> list[Crash]:
+        """Return ``crashes`` with their facts."""
+        return list(map(Crash, self.crashes, itertools.chain(self.crash_facts, itertools.repeat(NO_FACTS))))
+
+    def add_crashes(self, crashes: Iterable[Crash]) -> None:
+        """Add those of these crashes that the result does not have yet."""
+        merged = dict.fromkeys([*self.all_crashes(), *crashes])
+        self.crashes, self.crash_facts = [each.sentence for each in merged], [each.facts for each in merged]
+
+    def loose_crashes(self) -> list[Crash]:
+        """Return the first crash with each different panic that no program explains."""
         explained = {each.listed_as().signature for each in self.findings if each.anomaly == CRASH}
-        loose = {crash_signature(each): each for each in reversed(self.crashes)}
-        return [each for each in self.crashes if each in loose.values() and crash_signature(each) not in explained]
+        first: dict[str, Crash] = {}
+        for crash in self.all_crashes():
+            first.setdefault(crash.signature, crash)
+        return [crash for signature, crash in first.items() if signature not in explained]
 
     def listed(self) -> list[ListedFinding]:
         """Return each finding once, also the crashes without a program."""
@@ -227,9 +264,10 @@ class FuzzResult(msgspec.Struct):
             for each in self.findings
         ]
         for crash in self.loose_crashes():
-            is_accepted = crash in self.accepted_crashes
+            is_accepted = crash.sentence in self.accepted_crashes
             code = ExitCode.VALID if is_accepted else ExitCode.ANOMALY
-            finding = Finding(CRASH, crash_signature(crash), crash, recognised=resembled_crash(crash, self.versions))
+            recognised = resembled_crash(crash.facts.message, self.versions)
+            finding = Finding(CRASH, crash.signature, crash.sentence, recognised=recognised)
             found.append(ListedFinding(finding, code, "no program", "", self.folder, is_accepted))
         return found
 
@@ -242,7 +280,8 @@ class FuzzResult(msgspec.Struct):
                 if each.is_described_by(entry)
                 or (each.anomaly == CRASH and entry.describes(CRASH, as_in_a_run(each.violation.explanation)))
             ]
-            crashes = [each for each in self.loose_crashes() if entry.describes(CRASH, as_in_a_run(each))]
+            sentences = (each.sentence for each in self.loose_crashes())
+            crashes = [each for each in sentences if entry.describes(CRASH, as_in_a_run(each))]
             examples = [
                 Anomaly(entry.anomaly, [], text) for text in (*(each.signature for each in described), *crashes)
             ]

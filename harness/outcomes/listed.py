@@ -12,7 +12,7 @@ from quorumquake.checkers.incidents.gist import gist
 from quorumquake.checkers.requests.judge import CHANGE
 from quorumquake.checkers.rules.catalogue import RULES
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding, crash_signature
+from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
 from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import count, lower_first
 from quorumquake.harness.core.verdict import Anomaly
@@ -91,12 +91,6 @@ class ListedFinding(NamedTuple):
     def extent(self) -> str:
         """The length of its program if it has one, and ``where``: ``4 steps, in 3 rounds``."""
         return f"{count(self.finding.steps, 'step')}, {self.where}" if self.finding.steps else self.where
-
-
-def panic_place(sentence: str) -> str:
-    """Return the file and line of the panic that a sentence quotes, such as ``peer.rs:10``; empty if it has none."""
-    placed = _PLACE.fullmatch(crash_signature(sentence))
-    return placed[2] if placed else ""
 
 
 def list_order(findings: Sequence[ListedFinding]) -> list[int]:

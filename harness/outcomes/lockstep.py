@@ -10,10 +10,10 @@ import msgspec
 
 from quorumquake.checkers.requests.judge import CHANGE, OF_OTHER, OTHER_BUILD, broken_promise
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import crash_signature
+from quorumquake.harness.core.facts import NO_FACTS
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import REPORT
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.fuzz import Crash, FuzzFinding, FuzzResult
 from quorumquake.harness.outcomes.listed import ListedFinding
 
 BOTH: Final = "A and B"
@@ -86,7 +86,7 @@ def _findings_of(result: FuzzResult) -> list[LockstepFinding]:
     findings = []
     for listed in result.listed():
         program = programs.get(listed.folder)
-        broken_by = _broken_by(listed, program, result.crashes)
+        broken_by = _broken_by(listed, program, result.all_crashes())
         findings.append(
             LockstepFinding(
                 program.signature if program else listed.title,
@@ -101,7 +101,7 @@ def _findings_of(result: FuzzResult) -> list[LockstepFinding]:
     return findings
 
 
-def _broken_by(listed: ListedFinding, program: FuzzFinding | None, crashes: Sequence[str]) -> str:
+def _broken_by(listed: ListedFinding, program: FuzzFinding | None, crashes: Sequence[Crash]) -> str:
     """Return the releases that break the promise of a finding; empty if the finding is a change."""
     finding = listed.finding
     if finding.name == CHANGE:
@@ -113,6 +113,7 @@ def _broken_by(listed: ListedFinding, program: FuzzFinding | None, crashes: Sequ
         return BOTH if in_a and in_a.rule == program.violation.rule else "B"
     if program and program.trace.against:  # a crash has the requests of a second build only if that crashes too
         return BOTH
-    alike = [finding.summary, *(each for each in crashes if crash_signature(each) == finding.signature)]
-    sides = {"A" if f"{OF_OTHER} crashed" in each else "B" for each in alike}
+    alike = [each.facts for each in crashes if each.signature == finding.signature]
+    alike += [program.violation.facts or NO_FACTS] if program else []
+    sides = {"A" if each.node.endswith(OF_OTHER) else "B" for each in alike}
     return BOTH if len(sides) > 1 else sides.pop()

@@ -11,7 +11,6 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.history.run_folder import SCENARIO, read_if_sound
-from quorumquake.harness.outcomes.listed import panic_place
 from quorumquake.harness.outcomes.real_shrink import SHRUNK, ShrinkResult
 from quorumquake.reports.bug_report.clean_copy import CleanCopy
 from quorumquake.reports.bug_report.known_bugs import known_sentences
@@ -81,13 +80,12 @@ def _title(results: Results, anomaly: Anomaly) -> str:
         return f"The messages between stores break the rule {anomaly.rule}"
     kinds = list(dict.fromkeys(each.kind for each in anomaly.faults or ()))
     faults = f" under {'the faults' if kinds[1:] else 'the fault'} {listed(kinds)}" if 0 < len(kinds) <= _KINDS else ""
-    return f"{title_start(anomaly.name, anomaly.explanation)} in the workload {results.workload}{faults}"
+    return f"{title_start(anomaly.name, anomaly.about.place)} in the workload {results.workload}{faults}"
 
 
-def title_start(anomaly: str, explanation: str) -> str:
-    """Return the heading of an anomaly. That of a crash also has the place of the panic, if its explanation has one."""
-    place = panic_place(explanation) if anomaly in (CRASH, UNREADABLE) else ""
-    return describe_anomaly(anomaly)[0] + (f" at {place}" if place else "")
+def title_start(anomaly: str, place: str) -> str:
+    """Return the heading of an anomaly, with the file's name and the line if it has the ``place`` of a panic."""
+    return describe_anomaly(anomaly)[0] + (f" at {place.rpartition('/')[2]}" if place else "")
 
 
 def named_lines(facts: dict[str, str]) -> list[str]:

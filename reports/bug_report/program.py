@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.checkers.requests.judge import OF_OTHER
 from quorumquake.checkers.store.programs import CRASH, STUCK
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import CERTIFICATES, RUN
@@ -41,7 +42,9 @@ def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_clus
         versions["TiKV of --against"] = listed(result.against_versions)
     anomaly = program_anomaly(finding)
     name = anomaly.name
-    reasons = [finding.violation.explanation] if finding else result.loose_crashes()
+    loose = result.loose_crashes()
+    reasons = [finding.violation.explanation] if finding else [each.sentence for each in loose]
+    facts = finding.violation.facts if finding else loose[0].facts
     verdict = [describe_anomaly(name)[0], *([HIDDEN_CRASH] if hides_cluster and name == CRASH else reasons)]
     what = [f"{Path(finding.folder).name}/program.json"] if finding else ["--seed", str(result.seed)]
     caller = "single requests" if result.of_requests else "client-go"
@@ -56,7 +59,7 @@ def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_clus
         verdict=without_secrets([*verdict, *([f"It showed {finding.frequency}."] if finding else [])]),
         hides_cluster=hides_cluster,
         program=_program_lines(finding, hides_cluster=hides_cluster) if finding else [],
-        title=f"{title_start(name, '' if hides_cluster else reasons[0])} in {size} of {caller}",
+        title=f"{title_start(name, facts.place if facts and not hides_cluster else '')} in {size} of {caller}",
         known=known_sentences([anomaly]),
         notes=program_notes(result.cluster_options, is_own_cluster=not parse_cluster(result.cluster).new_servers),
     )
@@ -95,7 +98,8 @@ def _request_lines(label: str, who: str, request: str, answer: str, other: str =
 def program_tracker(result: FuzzResult, finding: FuzzFinding | None) -> Tracker:
     """Return where the report on a finding belongs, or that on the crashes without a program if it is None."""
     if finding is None or finding.anomaly == CRASH:
-        return server_tracker(result.crashes[0].partition(" ")[0], {}) if result.crashes else TIKV
+        crashes = result.all_crashes()
+        return server_tracker(crashes[0].facts.node.removesuffix(OF_OTHER), {}) if crashes else TIKV
     if finding.violation.by_library:
         return library_tracker("client-go")
     return TIKV._replace(doubt="client-go") if finding.anomaly == STUCK and not result.of_requests else TIKV

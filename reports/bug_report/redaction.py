@@ -84,6 +84,7 @@ def without_cluster_details(value: Any) -> Any:
     if isinstance(measured := kept.get("measured"), dict):
         kept["measured"] = {name: measured[name] for name in _PUBLIC_MEASUREMENTS if name in measured}
     if _is_about_crash(kept):
+        kept.pop("facts", None)
         kept |= {name: HIDDEN_CRASH for name in ("explanation", "sentence", "text") if name in kept}
     return kept
 

@@ -12,7 +12,7 @@ from quorumquake.checkers.library.mistakes import TAP
 from quorumquake.checkers.progress.checker import NAME as PROGRESS
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.harness.core.text import printable
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Results
 
 Topic = Literal["versions", "machine", "steps", "expected", "happened"]
 Headings = tuple[tuple[Topic, str], ...]  # a topic without a title goes on below the heading before it
@@ -79,7 +79,7 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
         return TIKV._replace(doubt="the client library") if broken and broken.may_be_of_library else TIKV
     verdict = next(each for each in results.verdicts if anomaly in each.anomalies)
     if verdict.checker == SERVERS:
-        return server_tracker(_ended_node(verdict, anomaly), description)
+        return server_tracker(anomaly.about.node, description)
     # With other libraries than tikv-client, the servers may have lost the missing part of a commit.
     if verdict.checker in CLIENT_CHECKERS and (verdict.checker != CLIENT_ANOMALY or library == "tikv-client"):
         return library_tracker(library)
@@ -96,12 +96,6 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
 def library_tracker(library: str) -> Tracker:
     """Return the tracker of a client library."""
     return Tracker(printable(library, 60), _LIBRARIES.get(library, ""), LIBRARY_HEADINGS)
-
-
-def _ended_node(verdict: Verdict, anomaly: Anomaly) -> str:
-    """Return the name of the server whose exit an anomaly reports; empty if the verdict does not have it."""
-    exits = [each for each in verdict.details.get("exits", ()) if isinstance(each, dict)]
-    return next((str(each.get("node", "")) for each in exits if each.get("time") == anomaly.end_ns), "")
 
 
 def server_tracker(node: str, description: Mapping[str, Any]) -> Tracker:

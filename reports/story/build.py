@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -25,7 +24,7 @@ from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.story.cause import Place, add_cause
 from quorumquake.reports.story.clues import Clue, conflict_clues, lock_clues
-from quorumquake.reports.story.crash import add_crash, named_region
+from quorumquake.reports.story.crash import add_crash
 from quorumquake.reports.story.events import Change, lines_naming, region_events, region_lines
 from quorumquake.reports.story.faults import request_faults, split_faults
 from quorumquake.reports.story.focus import Focus, find_focus
@@ -41,7 +40,6 @@ from quorumquake.reports.story.steps import MOST_REQUESTS, request_steps
 from quorumquake.reports.story.versions import KeyVersions
 from quorumquake.reports.wording import describe_anomaly, exits_in, leading_anomaly
 
-_TIMESTAMP: Final = re.compile(r"\btransaction (\d{1,19})\b")  # in the explanation of a library's mistake
 _BEFORE_NS: Final = 5 * SECOND  # how long before the first transaction a fault may count
 _TABLES: Final = 2
 _EVENTS: Final = 60
@@ -62,7 +60,7 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
     story = Story(results.anomalies().index(anomaly), *describe_anomaly(anomaly.name))
     try:
         place = _fill(story, anomaly, folder, results, history)
-        named = Place(named_region(story.crash.panic if story.crash else anomaly.explanation))
+        named = Place(anomaly.about.regions)
         story.regions = sorted((place or named).regions)
         add_cause(story, anomaly, place or named, results.broken_rules())
         if folder and STORM_RECORD.path(folder).exists():
@@ -80,8 +78,8 @@ def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Res
             return None
         common = history.part(None)
         history = history.part(anomaly.epoch) if isinstance(anomaly.epoch, int) else common
-    if end := next((each for each in exits_in(results) if each.describe() in anomaly.explanation), None):
-        add_crash(story, end, faults_of(common), NodeLogs.open(folder) if folder else None)
+    if end := next((each for each in exits_in(results) if each.is_reported_by(anomaly)), None):
+        add_crash(story, end, anomaly.about.regions, faults_of(common), NodeLogs.open(folder) if folder else None)
         return None
     if anomaly.name in STUCK and folder:
         add_stall(story, anomaly, NodeLogs.open(folder))
@@ -110,7 +108,7 @@ class _Evidence:
         self._history = history
         self._logs = NodeLogs.open(folder)
         self._saved = self._read_records()
-        owners = [int(ts) for ts in _TIMESTAMP.findall(anomaly.explanation)]
+        owners = list(anomaly.about.transactions)
         self._timestamps = {*owners, *(ts for txn in focus.transactions for ts in (txn.start_ts, txn.commit_ts) if ts)}
         self._requests = StoryRequests(trace, history, focus, owners, [records.key for _, records in self._saved])
         story.missing += trace.gaps()

@@ -20,17 +20,17 @@ _BEFORE_NS: Final = 10 * SECOND  # in which a fault may have prepared the crash
 _EVENTS: Final = 6
 _LINES: Final = 40
 _FRAMES: Final = 120  # lines of a backtrace
-_REGION: Final = re.compile(r"\bregion(?:[ _]id)?[ =:]+(\d{1,18})\b")
 _BACKTRACE: Final = re.compile(r'(?:\[|,")(?:backtrace|stack)(?:=|":)"(.*?)(?:"\]|(?<!\\)"[,}]|$)')  # text or JSON
 _ESCAPED_QUOTE: Final = re.compile(r'\\+"')
 
 
-def add_crash(story: Story, end: ServerExit, faults: Sequence[InjectedFault], logs: NodeLogs | None) -> None:
-    """Fill a story with the evidence on a server's exit."""
+def add_crash(
+    story: Story, end: ServerExit, regions: Sequence[int], faults: Sequence[InjectedFault], logs: NodeLogs | None
+) -> None:
+    """Fill a story with the evidence on a server's exit. ``regions`` has the one that its message names, if any."""
     panic = _ESCAPED_QUOTE.sub('"', end.cause_line or end.reason)
     story.sentence = f"{end.describe()}{end.describe_end()}."
     story.crash = Crash(end.node, printable(panic, 1_000), _backtrace(end))
-    regions = named_region(panic)
     lines = region_lines(logs, regions, end.time)
     story.logs = lines[-_LINES:]
     story.steps = [event.step(is_central=True) for event in region_events(lines)[-_EVENTS:]]
@@ -46,11 +46,6 @@ def add_crash(story: Story, end: ServerExit, faults: Sequence[InjectedFault], lo
             story.inferred = [f"{end.node} seems to depend on data that it had not synced to its disk."]
     if not regions:
         story.missing.append("The server's message names no region, so there are no events of one.")
-
-
-def named_region(text: str) -> list[int]:
-    """Return the first region that a text names; nothing if it names none."""
-    return [int(number) for number in _REGION.findall(text)[:1]]
 
 
 def _backtrace(end: ServerExit) -> list[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -25,7 +24,6 @@ from quorumquake.reports.story.model import StoryTxn
 _TRANSACTIONS: Final = 4  # of one story
 _CONTEXT: Final = 600  # entries before each of them, in which the writers of its versions are searched
 _EXPLANATION: Final = 400  # characters; a longer one is left to the proof
-_COLD_KEY: Final = re.compile(r"cold key \d+")
 
 
 @dataclass
@@ -157,7 +155,7 @@ def _cold_key_focus(anomaly: Anomaly, history: History) -> Focus:
         role = "wrote the version that was due" if cast else "got a wrong version"
         label, title = f"step {step['id']}", f"{step['do']} of cold keys"
         cast.append(StoryTxn(history.number(began.index), label, title, role, OK, began.time, op.time, start_ts))
-    key = _COLD_KEY.search(anomaly.explanation)
+    key = next((f"cold key {number}" for number in anomaly.about.keys), "")
     sentence = anomaly.explanation.replace(f"{CHANGED}: the", "The", 1)
     writer = cast[1] if len(cast) > 1 else None
-    return Focus(sentence, cast, key[0] if key else "", cast[0], writer, written_after=ops[0].value["ts"])
+    return Focus(sentence, cast, key, cast[0], writer, written_after=ops[0].value["ts"])

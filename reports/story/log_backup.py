@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from quorumquake.checkers.incidents.gist import gist_sentence
@@ -18,7 +17,6 @@ OF_LOG_BACKUP: Final = ("log-backup-", _STALLED)  # begin the names of its anoma
 _BEFORE_NS: Final = 25 * SECOND  # two flushes
 _LINES: Final = 40
 _CENTRAL: Final = 8
-_STORE: Final = re.compile(r"the store (\S+) announced")
 _EVENTS: Final = {
     "backup stream trigger flush task": "began a flush of the log backup",
     "backup steam do flush fail": "failed to flush",  # spelled as in TiKV
@@ -30,11 +28,11 @@ _EVENTS: Final = {
 
 def add_flushes(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
     """Fill a story with the last flushes of the store that the anomaly names, or else of all stores."""
-    store = _STORE.search(anomaly.explanation)
+    store = anomaly.about.node
     since_ns = (anomaly.start_ns or 0) - _BEFORE_NS
     lines = lines_naming(logs, _EVENTS, anomaly.end_ns or 0)
     story.sentence = gist_sentence(anomaly)
-    story.logs = [each for each in lines if each.time >= since_ns and (not store or each.node == store[1])][-_LINES:]
+    story.logs = [each for each in lines if each.time >= since_ns and (not store or each.node == store)][-_LINES:]
     story.steps = [
         Step(line.time, line.node, words, is_central=line in story.logs[-_CENTRAL:], is_from_log=True)
         for line in story.logs

@@ -7,29 +7,19 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from quorumquake.checkers.incidents.gist import gist_sentence
+from quorumquake.checkers.progress.explain import last_error
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.reports.node_logs import NodeLogs
-from quorumquake.reports.story.crash import named_region
 from quorumquake.reports.story.events import region_events, region_lines
 from quorumquake.reports.story.model import Step, Story, StoryLine
 from quorumquake.reports.story.repeats import Repeat, add_repeats, region_repeats, warning_repeats
 
-STUCK: Final = (
-    "stalled-replica",
-    "stalled-region",
-    "stalled-key",
-    "stalled-resolved-ts",
-    "stalled-timestamps",
-    "serving-removed-replica",
-)
+_OF_ONE_STORE: Final = ("stalled-replica", "stalled-resolved-ts", "serving-removed-replica")
+STUCK: Final = (*_OF_ONE_STORE, "stalled-region", "stalled-key", "stalled-timestamps")
 _EVENTS: Final = 30
 _CENTRAL: Final = 8
 _LINES: Final = 40
-_STORE: Final = re.compile(r"of region \d+ (?:stood still )?on (\S+) (?:was stuck|served|for)")
-_ASKED: Final = re.compile(r"(?:The last error from|said:|;) (\S+): ")
-_ERROR: Final = re.compile(r"The last error.*?\.(?= At the bound|$)")
-_APPLIED: Final = re.compile(r"it has applied index (\d{1,18}) of")
 _INDEX: Final = re.compile(r"\[index=(\d{1,18})\]")
 _COMMAND: Final = re.compile(r'\["execute (?:admin command"\].*?cmd_type: )?([A-Z]\w+)')
 _REMOVED: Final = '["receives gc message, trying to remove"]'
@@ -46,9 +36,10 @@ _OTHERS: Final = {
 def add_stall(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
     """Fill a story with what the servers logged about the stuck replica, the stuck region, or PD."""
     story.sentence = gist_sentence(anomaly)
-    story.observed = _ERROR.findall(anomaly.explanation)[:1]
-    store = named[1] if (named := _STORE.search(anomaly.explanation)) else ""
-    regions = [] if anomaly.name == "stalled-timestamps" else named_region(anomaly.explanation)
+    facts = anomaly.about
+    story.observed = [last_error(anomaly.name, facts)] if facts.message else []
+    store = facts.node if anomaly.name in _OF_ONE_STORE else ""
+    regions = [] if anomaly.name == "stalled-timestamps" else facts.regions[:1]
     repeats: list[Repeat] = []
     for region in regions:
         _add_region(story, anomaly, region_lines(logs, regions, anomaly.start_ns or 0), region, store)
@@ -59,9 +50,7 @@ def add_stall(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
             _follow(story, [line for line in lines if line.node == repeats[0].node], other, region)
         add_repeats(story, repeats[1:], f"region {region}")
     if not repeats:
-        add_repeats(
-            story, warning_repeats(logs, anomaly, nodes=[store] if store else _ASKED.findall(anomaly.explanation))
-        )
+        add_repeats(story, warning_repeats(logs, anomaly, nodes=facts.nodes))
     if logs is None:
         story.missing.append("This run has no logs of its servers.")
     elif not story.steps:
@@ -73,8 +62,8 @@ def _add_region(story: Story, anomaly: Anomaly, lines: Sequence[StoryLine], regi
     """Add the events of the store's replica. If it has none, or no store is named, add those of all replicas."""
     own = [line for line in lines if line.node == store]
     _add_events(story, own if any(_events(own)) else lines, region)
-    if applied := _APPLIED.search(anomaly.explanation):
-        lacking = [command for command in map(_command_in, lines) if command and command[0] > int(applied[1])]
+    if applied := anomaly.about.applied:
+        lacking = [command for command in map(_command_in, lines) if command and command[0] > applied]
         story.observed += [
             f"The first change that it lacks is {name}, at index {at}." for at, name in sorted(lacking)[:1]
         ]

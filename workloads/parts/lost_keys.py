@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from quorumquake.checkers.invariants import Finding
+from quorumquake.checkers.mentions import naming
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE
@@ -43,4 +44,4 @@ def find_absent(read: Op, values: Sequence[Any]) -> list[Finding]:
 
 def _finding(op: Op, key: str) -> Finding:
     text = f"the {op.f} by process {op.process} found key {key} absent, although it was committed and never deleted"
-    return LostKey.word, [op.index], text
+    return LostKey.word, [op.index], text, naming(int(key) if key.isdecimal() else key.strip("'\""))

@@ -20,7 +20,7 @@ from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
 from quorumquake.harness.core.text import count
-from quorumquake.harness.outcomes.fuzz import FuzzFinding
+from quorumquake.harness.outcomes.fuzz import Crash, FuzzFinding
 
 SHRINK_S: Final = 900.0  # enough for some 30 new clusters
 REPETITIONS: Final = 2
@@ -81,7 +81,8 @@ def breakdown_finding(
     unknown = (StepOutcome("info", 0, 0),) * (len(program.steps) + 1)  # a crash takes the outcomes of client-go
     trace = breakdown.trace or Trace(program, unknown)
     if crash := breakdown.crash:
-        violation = Violation(CRASH, (), f"A server crashed while only this program ran: {' '.join(crash.evidence)}.")
+        facts = Crash.of(crash).facts
+        violation = Violation(CRASH, (), f"A server crashed while only this program ran: {facts.message}.", facts=facts)
     else:
         violation = broken_promise(trace.outcomes)
         assert violation is not None

@@ -8,10 +8,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from quorumquake.checkers.store.programs import CRASH, STUCK
-from quorumquake.harness.campaigns.fuzz.watched import describe_exit
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, as_in_a_run
+from quorumquake.harness.outcomes.fuzz import Crash, FuzzFinding, as_in_a_run
 
 ROUND_OVERTIME: Final = 0.5  # of a round's time limit, for shrinking what its last programs have found
 
@@ -48,7 +47,7 @@ class ShrinkPolicy:
 
     def accepts_crash(self, crash: ServerExit) -> bool:
         """Return whether an entry of ``--known`` accepts a crash by its panic, so that no program is sought."""
-        return any(each.describes(CRASH, as_in_a_run(describe_exit(crash))) for each in self._in_force())
+        return any(each.describes(CRASH, as_in_a_run(Crash.of(crash).sentence)) for each in self._in_force())
 
     def may_hurry(self, failure: FuzzFinding) -> bool:
         """Return whether a round may skip shrinking to save time: only if no shorter program could be accepted."""

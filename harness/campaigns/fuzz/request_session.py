@@ -25,12 +25,11 @@ from quorumquake.harness.campaigns.fuzz.requests.calls import lacking_fields, le
 from quorumquake.harness.campaigns.fuzz.requests.lanes import RequestLanes
 from quorumquake.harness.campaigns.fuzz.servers import versions_of
 from quorumquake.harness.campaigns.fuzz.session import FuzzSession
-from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster, describe_exit
+from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.finding import crash_signature
 from quorumquake.harness.core.request_steps import BASIC
 from quorumquake.harness.core.steps import Program, Trace
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.fuzz import Crash, FuzzFinding, FuzzResult
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.tuning import batch_scheduling
 from quorumquake.reports.console import say
@@ -170,12 +169,14 @@ class RequestSession(FuzzSession):
         findings = self._result.findings
         if breakdown.crash:
             earlier = (each.listed_as().signature for each in findings if each.anomaly == CRASH)
-            known = {*earlier, *map(crash_signature, self._earlier.crashes)}
-            return super()._is_explained(breakdown) or crash_signature(describe_exit(breakdown.crash)) in known
+            known = {*earlier, *(each.signature for each in self._earlier.all_crashes())}
+            return super()._is_explained(breakdown) or Crash.of(breakdown.crash).signature in known
         assert breakdown.trace is not None
         hang, kinds = broken_promise(breakdown.trace.outcomes), breakdown.trace.program.kinds
         return any(
-            hang and each.violation.explanation == hang.explanation and each.trace.program.kinds - BASIC <= kinds
+            hang
+            and (each.violation.rule, each.violation.facts) == (hang.rule, hang.facts)
+            and each.trace.program.kinds - BASIC <= kinds
             for each in findings
             if each.trace.against or (each.violation.about == OTHER_BUILD) == breakdown.of_other
         )

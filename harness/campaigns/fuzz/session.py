@@ -37,7 +37,7 @@ from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.campaigns.fuzz.servers import record_settings, resolve_left_locks, versions_of
 from quorumquake.harness.campaigns.fuzz.tally import TRACES, FuzzTally, unused_folder, write_finding, write_result
-from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster, describe_exit
+from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
 from quorumquake.harness.config.options import RunSpec
@@ -46,7 +46,7 @@ from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.fuzz import Crash, FuzzFinding, FuzzResult
 from quorumquake.harness.outcomes.listed import ListedFinding
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
@@ -266,7 +266,8 @@ class FuzzSession:
         result.took_s = round(time.monotonic() - self._search.began, 1)
         result.median_s = round(statistics.median(self._tally.seconds or [0]), 3)
         result.errors = dict(Counter(earlier.errors) + self._interpreters.errors)
-        result.crashes = list(dict.fromkeys([*earlier.crashes, *map(describe_exit, self._watched.crashes)]))
+        result.crashes, result.crash_facts = earlier.crashes, earlier.crash_facts
+        result.add_crashes(map(Crash.of, self._watched.crashes))
         self._tally.client_ended |= self._interpreters.has_crashed
 
     def _save(self) -> None:

@@ -15,6 +15,7 @@ from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, Count, Tally
 from quorumquake.harness.core.steps import Trace
 from quorumquake.harness.history.run_folder import REPORT, read_json, write_whole
 from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.older_sentences import add_facts_of_fuzz, is_older
 from quorumquake.reports.fuzz import render_fuzz
 from quorumquake.reports.known import draft_entry
 
@@ -67,6 +68,10 @@ class FuzzTally(Tally, kw_only=True):
         if any(len(each.outcomes) != len(each.program.steps) + 1 for each in self.unshrunk):
             raise ValueError("a program lacks outcomes")
 
+    def add_facts(self) -> None:
+        """Give the crashes and hangs of an older tally their facts."""
+        add_facts_of_fuzz(self.result)
+
 
 def unused_folder(parent: Path, name: str) -> Path:
     """Return ``name``, or else ``name-2`` and so on, so that a continued search overwrites nothing."""
@@ -102,6 +107,8 @@ def read_result(folder: Path) -> FuzzResult:
         UsageError: the result is damaged.
     """
     result = read_json(folder / FUZZ_RESULT, FuzzResult, "the result of fuzz")
+    if result and is_older(folder / FUZZ_RESULT):
+        add_facts_of_fuzz(result)
     tally = read_tally(folder, FuzzTally) if result is None or (folder / TALLY).exists() else None
     if tally and (result is None or _progress(tally.result) != _progress(result)):
         result = tally.result

@@ -15,13 +15,9 @@ from quorumquake.cluster.tikv.clients.client_go.lanes import Lanes
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.outcomes.fuzz import Crash
 
 _LOOK_EVERY_S: Final = 1.0
-
-
-def describe_exit(ended: ServerExit) -> str:
-    """Return a sentence on a server's exit, followed by the cause from its log."""
-    return " ".join((f"{ended.describe()}.", *ended.evidence))
 
 
 class Breakdown(NamedTuple):
@@ -115,7 +111,7 @@ class WatchedCluster:
         self.crashes = crashes
         for each in exits:
             if each.cause != "crash" and not each.recovered and not _waits_for_pd(each):
-                self.failure = describe_exit(each)
+                self.failure = Crash.of(each).sentence
 
 
 def _waits_for_pd(ended: ServerExit) -> bool:

@@ -43,7 +43,6 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.real_shrink import shrink_text, variant_words
 from quorumquake.reports.story.build import build_story
-from quorumquake.reports.story.crash import named_region
 
 _USUAL_LENGTH_S: Final = 150  # the original run may have been lucky to fail early
 _LENGTH_MARGIN: Final = 1.5  # times the time that the original run needed to fail
@@ -145,7 +144,7 @@ def _suspicion_in(folder: RunFolder, results: Results, history: History, anomaly
 def _programs_before(folder: RunFolder, results: Results, history: History, anomaly: Anomaly) -> list[str]:
     """Return the last programs that a storm ran on the region of an anomaly."""
     story = build_story(folder, results, history)  # a run that has only broken a rule has none
-    regions = named_region(anomaly.explanation) or (story.regions if story else [])
+    regions = anomaly.about.regions or (story.regions if story else [])
     found = read_storm(folder).leading_to(regions, anomaly.end_ns or 0)
     return list(dict.fromkeys(each.program for each in found))
 

@@ -11,6 +11,7 @@ from quorumquake.harness.campaigns.tally import Count
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import AcceptedAnomaly
+from quorumquake.harness.outcomes.older_sentences import with_signature
 from quorumquake.harness.outcomes.rounds import LeftOut
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
@@ -120,3 +121,8 @@ class RoundsTally(TallyBySort):
     search: Literal["rounds"] = "rounds"
     schema_version: Literal[1] = 1
     left_out: list[LeftOut] = msgspec.field(default_factory=list)
+
+    def add_facts(self) -> None:
+        """Give the crashes of an older tally today's signatures."""
+        for each in self.rounds:
+            each.findings = list(map(with_signature, each.findings))

@@ -264,8 +264,8 @@ class ColdKeys(Feature):
 
     def observe(self, op: Op) -> None:
         if op.process == NEMESIS and op.f == COLD_KEYS:
-            for name, ops, text in self._ledger.observe(op):
-                self.run.share_anomaly(Anomaly(name, list(ops), f"{name}: {text}."))
+            for name, ops, text, facts in self._ledger.observe(op):
+                self.run.share_anomaly(Anomaly(name, list(ops), f"{name}: {text}.", facts=facts))
 
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         """Return ``checkers`` plus the one that verifies the rarely written keys, if the history uses these keys.

@@ -1,7 +1,7 @@
 """Finds the keys that anomalies are about, and the timestamps at which their records matter.
 
-An anomaly has no field for keys, also none from a user's checker. So they come from its explanation, its incident, its
-operations and the trace of requests. A wrong guess costs a place in the list, and nothing else.
+They come from an anomaly's facts, its incident, its operations and the trace of requests. A wrong guess costs a place
+in the list, and nothing else.
 """
 
 from __future__ import annotations
@@ -23,11 +23,8 @@ from quorumquake.workloads.parts.registry import prefix_of, traits_of
 MOST_OPS: Final = 12  # of an anomaly
 MOST_TIMESTAMPS: Final = 24  # of a key
 
-_NUMBERS: Final = r"(\d{1,18}(?:(?:, | and )\d{1,18})*)\b(?! to \d)"  # one or a list, but no range
-_NAMED: Final = re.compile(rf"""\b(key|account|element)s? (?:{_NUMBERS}|["'](.+?)["'])""")
 _BELOW_PREFIX: Final = r"""(\d+/"[^"]*"|[\w/-]+)"""  # the rest of a stored key
 _HEXADECIMAL: Final = re.compile(r"\b(?:[0-9A-F]{2}){12,}\b")
-_TIMESTAMP: Final = re.compile(r"\b\d{18}\b")  # those of PD, until the year 2090
 _TIMESTAMP_FIELDS: Final = ("start_ts", "ts", "commit_ts", "for_update_ts")
 
 Names = dict[bytes, str]  # stored keys, with what the history calls them; empty if that is unknown
@@ -76,10 +73,10 @@ class KeyFinder:
 
     def _find(self, case: AnomalyCase) -> tuple[Names, Names]:
         """Return the keys that an anomaly names or writes; and if it names none, the others that may be involved."""
-        text = case.anomaly.explanation
+        facts = case.anomaly.about
         if case.anomaly.name == CHANGED:
             cold = {key: f"cold key {number}" for number, key in self._cold_keys.items()}
-            named = {key: name for key, name in cold.items() if f"{name}," in text}
+            named = {key: cold[key] for number, key in self._cold_keys.items() if number in facts.keys}
             return named, {} if named else cold
 
         uses = [self._traits.keys_used_by(op) for op in case.entries if op.process != NEMESIS]
@@ -87,31 +84,27 @@ class KeyFinder:
         read = self._stored(case, (key for _, keys in uses for key in keys))
         of_incident = self._stored(case, case.incident_keys)
         used = written | read
-        named = self._named(case, used)
+        named = self._named(case)
         ranked = sorted(named, key=lambda key: key not in of_incident)
         if not named:
             ranked = [key for key in of_incident if key in used or not used]
         names = named | of_incident | used
-        certain = {key: names.get(key, "") for key in (*ranked, *written, *self._prewritten(text))}
+        certain = {key: names.get(key, "") for key in (*ranked, *written, *self._prewritten(facts.all_timestamps))}
         if named:
             return certain, of_incident
-        if certain or read or not _TIMESTAMP.search(text):
+        if certain or read or not facts.all_timestamps:
             return certain, of_incident | read
         return {}, dict.fromkeys(self._workload.keys(), "")
 
-    def _named(self, case: AnomalyCase, used: Names) -> Names:
-        """Return the keys in the explanation. An account or an element counts only if an operation used such a key."""
-        text = case.anomaly.explanation
-        is_of_feed = case.anomaly.name.startswith("feed-")  # its checker omits the prefix
-        before = r"\bkey " if is_of_feed else re.escape(self._prefix.decode("latin-1"))
-        rests = re.findall(before + _BELOW_PREFIX, text.replace('\\"', '"')) if self._prefix else []
-        found = {self._prefix + rest.encode(): "" for rest in rests} | dict.fromkeys(self._in_hexadecimal(text), "")
-        if found:
-            return found
-        for noun, numbers, word in _NAMED.findall(text):
-            keys = self._stored(case, [word] if word else map(int, re.findall(r"\d+", numbers)))
-            found |= {key: name for key, name in keys.items() if noun == "key" or key in used}
-        return found
+    def _named(self, case: AnomalyCase) -> Names:
+        """Return the keys among the facts, and those of this run in the message that the anomaly quotes."""
+        facts = case.anomaly.about
+        prefix = self._prefix.decode("latin-1")
+        unquoted = (key[1:-1] if key.startswith('"') else key for key in facts.stored_keys)
+        rests = [_unescaped(key).removeprefix(prefix) for key in unquoted]
+        rests += re.findall(re.escape(prefix) + _BELOW_PREFIX, _unescaped(facts.message))
+        stored = [self._prefix + rest.encode("latin-1", "replace") for rest in rests] if self._prefix else []
+        return dict.fromkeys([*stored, *self._in_hexadecimal(facts.message)], "") | self._stored(case, facts.keys)
 
     def _in_hexadecimal(self, text: str) -> Iterator[bytes]:
         """Yield the keys of the run in a message of TiKV, such as a panic. They may be encoded, and in a keyspace."""
@@ -121,9 +114,8 @@ class KeyFinder:
                 if self._prefix in key:
                     yield key[key.index(self._prefix) :]
 
-    def _prewritten(self, text: str) -> list[bytes]:
-        """Return the keys of the transactions whose start_ts a text names, such as the owner of a lock."""
-        named = [int(ts) for ts in _TIMESTAMP.findall(text)]
+    def _prewritten(self, named: Sequence[int]) -> list[bytes]:
+        """Return the keys of the transactions that began at these timestamps, such as the owner of a lock."""
         requests = self._trace.of_transactions(named) if named else []
         return [key for each in requests if each.type == "Prewrite" and each.start_ts in named for key in each.keys]
 
@@ -143,8 +135,12 @@ def merge_keys(keys: Iterable[KeyRecords]) -> list[KeyRecords]:
     return list(merged.values())
 
 
+def _unescaped(text: str) -> str:
+    return text.replace('\\"', '"')
+
+
 def _timestamps_in(case: AnomalyCase) -> Iterator[int]:
-    yield from map(int, _TIMESTAMP.findall(case.anomaly.explanation))
+    yield from (ts for ts in case.anomaly.about.all_timestamps if 0 < ts < 1 << 63)
     for op in case.entries:
         for details in (*transactions_in(op), op.value):
             values = map(details.get, _TIMESTAMP_FIELDS) if isinstance(details, dict) else ()

@@ -9,20 +9,21 @@ from msgspec.structs import replace
 from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.harness.campaigns.fuzz.crashes import breakdown_finding
 from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
-from quorumquake.harness.campaigns.fuzz.watched import Breakdown, describe_exit
+from quorumquake.harness.campaigns.fuzz.watched import Breakdown
 from quorumquake.harness.campaigns.rounds.summary import summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.check.findings import anomalies_by_sort, findings_of
 from quorumquake.harness.check.known_file import general_text
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import Finding, panic_signature
+from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.op import INVOKE, Op
+from quorumquake.harness.core.panics import panic_signature
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.fuzz import Crash, FuzzResult
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports.ci_output import junit
 from quorumquake.reports.fuzz import outcomes_of
@@ -74,7 +75,8 @@ def run_with(*exits):
 
 
 def fuzz_with(*exits, has_program, entries=()):
-    result = FuzzResult("docker", 1, ".", "unknown", [], crashes=list(map(describe_exit, exits)))
+    result = FuzzResult("docker", 1, ".", "unknown", [])
+    result.add_crashes(map(Crash.of, exits))
     if has_program:
         result.findings = [
             replace(breakdown_finding(program_of("1 put a"), Breakdown(exits[0]), 2, 2), folder="finding-1")
