@@ -20,10 +20,14 @@ _OF_LEASES: Final = ("raft-base-tick-interval", "raft-election-timeout-ticks", "
 
 
 class ClusterSetup(StoreSetup):
-    """Its methods for a role know only the settings that all its servers share. The others answer for every server."""
+    """The settings of all servers of a cluster, including those that a topology gives to single servers.
+
+    A method that takes a role sees only the settings that all servers of the role share; use ``of_node`` for one
+    server.
+    """
 
     def of_node(self, node: str) -> StoreSetup:
-        """Return a setup whose methods for the role of this server hold for it."""
+        """Return a setup in which the settings of this server's role include the server's own settings."""
         topology, own = self._options.topology, self._own_settings().get(node)
         if not topology or not own:
             return self
@@ -64,14 +68,14 @@ class ClusterSetup(StoreSetup):
         return super().why_refused() or next(own, "")
 
     def why_no_drift(self) -> str:
-        """Also return a reason if one store's lease has to fit another one's elections."""
+        """Return why clocks must not drift, such as a store with its own settings for leases or elections."""
         for node, own in self._own_settings().items():
             if keys := [key for key in _OF_LEASES if value_at(own, f"raftstore.{key}") is not None]:
                 return f"{node} has its own {keys[0]}, so the leases of the stores may allow no drift"
         return super().why_no_drift()
 
     def notes(self) -> list[str]:
-        """Also return what has become of the topology, the labels, and the notes on single servers."""
+        """Return the notes for the user: on the topology, the labels, single servers, and the common settings."""
         options = self._options
         common = super().notes()
         notes = self._notes_on_topology(options.topology) if options.topology else []
@@ -98,7 +102,7 @@ class ClusterSetup(StoreSetup):
         return [*notes, f"the cluster has {servers}, with {count(options.replicas or 0, 'replica')} of each region"]
 
     def describe(self) -> dict[str, list[str]]:
-        """Also return the changes of the topology, the labels, and the settings of single servers."""
+        """Describe the common settings, the changes to the topology, the labels, and the settings of single servers."""
         topology, labels = self._options.topology, self._options.labels
         found = {
             "topology_changes": topology.notes if topology else [],

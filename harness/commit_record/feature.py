@@ -72,7 +72,10 @@ class RecordsCommits(RecordedCheck):
             raise UsageError(f"{option} follows the keys below qq/WORKLOAD/RUN/, and {spec.workload} has others")
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
-        """Notice the end of the main phase, and prolong the final one until the record has ended."""
+        """Call ``end_main_phase`` when the main phase has no more operations, and extend the final phase.
+
+        After its last operation, the final phase goes on until ``finish`` reports that the record is complete.
+        """
 
         def note_end(ctx: Context) -> NextOp:
             if (answer := generator.next(ctx)) is None:
@@ -84,7 +87,7 @@ class RecordsCommits(RecordedCheck):
         return Modified(generator, note_end) if phase == "main" else generator
 
     def limit_safe_point(self, ts: int) -> int:
-        """Record the safe point that is left."""
+        """Return the safe point, at most ``ts``, that the recording allows, and record it. Return 0 if that fails."""
         recording = self.recording()
         try:
             return recording.admit_safe_point(ts) if recording else ts
@@ -104,7 +107,7 @@ class RecordsCommits(RecordedCheck):
         return self._path, recording.record.prefix.decode("latin-1"), recording.began_ts, recording.garbage_limit
 
     def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
-        """Record what passes the store."""
+        """Return a layer over ``store`` that records the client's transactions."""
         return cast("Store", RecordedStore(store, lambda: self._recording_in(context())))
 
     def _recording_in(self, context: ClientContext | None) -> Recording | None:
