@@ -12,6 +12,7 @@ from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.cli.parser import cli, invoke
 from quorumquake.harness.config.option_types import ISOLATION_LEVELS
 from quorumquake.harness.core.errors import ExitCode
+from tests.support.forked import quorumquake
 
 LINES = 24
 LINES_OF_RUN = 42
@@ -101,14 +102,14 @@ def test_every_help_has_examples_that_parse_and_name_what_exists(printed, words,
         assert set(given.get("names", ())) <= {file.stem for file in SCENARIOS.iterdir()}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("words", [(), ("run",)], ids=" ".join)
-def test_the_examples_of_run_that_need_no_running_cluster_can_be_planned(printed, words, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/no-engine")
+def test_the_examples_of_run_that_need_no_running_cluster_can_be_planned(printed, words, tmp_path):
     planned = [each for each in examples(printed(*words, "-h")) if "://" not in " ".join(each)]
     assert planned
     for each in planned:
-        assert printed(*each, "--dry-run").startswith("# quorumquake run ")
+        done = quorumquake(*each, "--dry-run", cwd=tmp_path, DOCKER_HOST=f"unix://{tmp_path}/no-engine")
+        assert done.returncode == ExitCode.VALID, done.stderr
 
 
 def test_the_short_help_of_explore_shows_how_to_search_tikv(printed):
