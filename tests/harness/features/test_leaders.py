@@ -132,7 +132,7 @@ def test_errors_while_watching_do_not_end_the_run(tmp_path, place):
     loop, moody, warnings = VirtualLoop(), Moody(), []
 
     async def main():
-        cluster, folder = SimpleNamespace(faults=moody), SimpleNamespace(leaders=tmp_path / place)
+        cluster, folder = SimpleNamespace(faults=moody), RunFolder((tmp_path / place).parent)
         async with during_run(alone(LeaderWatch, cluster=cluster, folder=folder, warnings=warnings), loop):
             await asyncio.sleep(4.5)
 
