@@ -188,7 +188,7 @@ class FeedReportsLockRecords(ModelStore):
         yield from (self.committed_event(key, write) for write in locks)
 
 
-@shows("feed-wrong-write")
+@shows("feed-missing-write")
 class FeedScanSkipsLocks(ModelStore):
     def scanned_events(self, key, checkpoint_ts):
         return (event for event in super().scanned_events(key, checkpoint_ts) if event["type"] != "PREWRITE")

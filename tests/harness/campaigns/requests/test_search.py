@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from quorumquake.checkers.requests.judge import violations_in
+from quorumquake.checkers.store.programs import Violation
 from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.program_file import read_program
@@ -22,7 +23,14 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.reports.fuzz import fuzz_facts
-from tests.support.request_bugs import ReadPassesLocks, RetryForgetsFallback, RollbackHidesValue, ScanIgnoresLimit
+from tests.support.request_bugs import (
+    FeedScanSkipsLocks,
+    FeedSkipsOnePhase,
+    ReadPassesLocks,
+    RetryForgetsFallback,
+    RollbackHidesValue,
+    ScanIgnoresLimit,
+)
 from tests.support.request_programs import program_of, trace_on
 
 PLAIN = "1 begin; 1 write a; 1 prewrite; 1 commit"
@@ -261,6 +269,40 @@ def test_a_continued_search_counts_for_the_findings_in_its_tally(draw, tmp_path)
     assert sorted(each.anomaly for each in before) == ["change", "change", "wrong-snapshot"]
     assert [(each.trace, each.programs) for each in after] == [(each.trace, 2) for each in before]
     assert not any("shrinking" in line for line in continued.said)
+
+
+LATE_SUBSCRIBER = "1 begin; 1 write a; 1 prewrite; 2 subscribe a; 1 commit"
+FORMER_SIGNATURE = "feed-wrong-write in end by TiKV [begin commit prewrite subscribe write]"  # as da7d94c7 drafted it
+
+
+def entry(signature):
+    return KnownAnomaly(signature.split()[0], signature, "https://example.com/1", "2999-01-01")
+
+
+@pytest.mark.parametrize("name", ["feed-wrong-write", "feed-missing-write"])
+def test_a_commit_without_its_prewrite_is_accepted_under_either_name(name):
+    known = [entry(FORMER_SIGNATURE.replace("feed-wrong-write", name))]
+    result = Searcher(FeedScanSkipsLocks, known=known).repeat(program_of(LATE_SUBSCRIBER))
+    assert [(each.anomaly, each.exit_code) for each in result.findings] == [("feed-missing-write", ExitCode.VALID)]
+
+
+def test_the_former_name_accepts_no_other_missing_write():
+    known = [KnownAnomaly("feed-wrong-write", "by TiKV", "https://example.com/1", "2999-01-01")]
+    result = Searcher(FeedSkipsOnePhase, known=known).repeat(program_of(f"2 subscribe a; {ONE_PHASE}"))
+    assert [(each.anomaly, each.exit_code) for each in result.findings] == [("feed-missing-write", ExitCode.ANOMALY)]
+
+
+def test_a_stored_finding_with_the_former_name_goes_on_counting(draw, tmp_path):
+    draw(LATE_SUBSCRIBER)
+    searcher = Searcher(FeedScanSkipsLocks)
+    searcher.explore()
+    (finding,) = searcher.tally.result.findings
+    finding.violation = Violation("feed-wrong-write", finding.violation.steps, "As da7d94c7 stored it.")
+    write_tally(tmp_path, searcher.tally)
+    continued = Searcher(FeedScanSkipsLocks, tally=read_tally(tmp_path, FuzzTally), known=[entry(FORMER_SIGNATURE)])
+    result = continued.explore()
+    assert [(each.signature, each.programs) for each in result.findings] == [(FORMER_SIGNATURE, 2)]
+    assert result.exit_code == ExitCode.VALID
 
 
 def test_shrinking_tries_no_program_that_waits_in_vain():
