@@ -150,7 +150,7 @@ class Entries(Generic[E]):
                     if skips_damage or not line.removeprefix(BOM_UTF8).strip():
                         continue
                     cut = self.damage(error)
-                    if line.endswith(b"\n"):
+                    if line.endswith(b"\n") or b"\r" in line:  # no kill leaves a carriage return
                         raise cut from None
                 else:
                     yield entry

@@ -57,9 +57,10 @@ def test_damage_names_its_line_after_the_earlier_entries(folder, bad):
     assert list(NOTES.read(folder).sound()) == [Note(1), Note(2)]
 
 
-def test_only_the_last_line_may_be_cut_short():
+@pytest.mark.parametrize("lines", [[ONE[:-1], TWO], [ONE + b"\r" + TWO]])
+def test_only_the_last_line_may_be_cut_short(lines):
     with pytest.raises(UnusableRecord, match="line 1"):
-        list(NOTES.parse([ONE[:-1], TWO]))
+        list(NOTES.parse(lines))
 
 
 @pytest.mark.parametrize("make", [lambda _: None, os.mkdir, os.mkfifo])
