@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from quorumquake.harness.features.catalogue import recorded_checks
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.bug_report.clean_copy import CleanCopy
 
@@ -21,7 +22,7 @@ def copied(tmp_path, name, lines):
     (tmp_path / "run").mkdir()
     (tmp_path / "run" / name).write_bytes(b"".join(lines))
     copy = CleanCopy(RunFolder(tmp_path / "run"), tmp_path / "copy", hides_cluster=False)
-    copy.fill(())
+    copy.fill((), [each.record for each in recorded_checks()])
     assert copy.left_out == {}
     return (tmp_path / "copy" / name).read_bytes().splitlines()
 
