@@ -1,0 +1,114 @@
+"""The entries of ``drill.jsonl``: when each failure of a drill came, and what the cluster did meanwhile.
+
+All times are those of the history, in ns.
+"""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+import msgspec
+
+from quorumquake.harness.core.record import Record
+
+
+class Begin(msgspec.Struct, frozen=True, tag="begin"):
+    """The plan of a drill.
+
+    Attributes:
+        failures: their names, in the order of the rows.
+        payments: how many are due each second.
+        settings: the timers of the servers and of the client that can govern a wait, each with its value as text.
+    """
+
+    time: int
+    failures: list[str]
+    payments: float
+    settings: dict[str, str] = {}
+
+
+class Baseline(msgspec.Struct, frozen=True, tag="baseline"):
+    """A time without a fault, after the clients have warmed up."""
+
+    start: int
+    end: int
+
+
+class Regions(msgspec.Struct, frozen=True, tag="regions"):
+    """Where the accounts lie from this time on. The drill looks several times a second, and records each change.
+
+    Attributes:
+        since: the previous look; the change happened between it and ``time``.
+        of_accounts: the region of each account, by the account's number.
+        leaders: the store that leads each of these regions, as PD says.
+        total: the number of all regions in the cluster.
+    """
+
+    time: int
+    since: int
+    of_accounts: list[int]
+    leaders: dict[int, str]
+    total: int = 0
+
+
+class Event(msgspec.Struct, frozen=True, tag="event"):
+    """PD began or ended to evict a slow store, or got another leader, between ``since`` and ``time``."""
+
+    time: int
+    since: int
+    kind: Literal["evicted", "readmitted", "pd-leader"]
+    node: str
+
+
+class Strain(msgspec.Struct, frozen=True, tag="strain"):
+    """How busy the machine and the harness were since the previous such entry.
+
+    Attributes:
+        idle: the share of the machine's CPU time that nothing used.
+        harness: the share of one core that the harness's own process used.
+    """
+
+    time: int
+    idle: float
+    harness: float
+
+
+class Started(msgspec.Struct, frozen=True, tag="started"):
+    """A failure begins. ``fault_ids`` are those of its nemesis operations, which say when and whether it took effect."""
+
+    time: int
+    failure: str
+    fault_ids: list[int]
+
+
+class Ended(msgspec.Struct, frozen=True, tag="ended"):
+    """The wait after a failure is over.
+
+    Attributes:
+        whole: two looks, between which the last replica caught up; None if that was not seen.
+        why_not_whole: why ``whole`` is None, as a phrase.
+        why_unsettled: why the baseline is not back, as a phrase; empty if it is.
+    """
+
+    time: int
+    failure: str
+    whole: tuple[int, int] | None = None
+    why_not_whole: str = ""
+    why_unsettled: str = ""
+
+
+class Skipped(msgspec.Struct, frozen=True, tag="skipped"):
+    """A failure did not run.
+
+    Attributes:
+        is_spoilt: the cluster could have had it, but had not recovered from an earlier one.
+    """
+
+    time: int
+    failure: str
+    why: str
+    is_spoilt: bool = False
+
+
+Entry = Begin | Baseline | Regions | Event | Strain | Started | Ended | Skipped
+DRILL: Final = Record[Entry]("drill.jsonl", Entry)

@@ -1,0 +1,153 @@
+"""The result of one drill: what each failure has cost. Times are in seconds."""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+import msgspec
+
+from quorumquake.harness.core.verdict import Results
+
+DRILL_CHECKER: Final = "drill"
+# The failures in the order of the rows, with the words of the table.
+FAILURES: Final = {
+    "store-dies": "A store dies",
+    "store-freezes": "A store freezes",
+    "store-cut-off": "A store is cut off",
+    "slow-network": "A store's network is slow",
+    "slow-syncs": "A store's disk is slow",
+    "starved-cpu": "A store is starved of CPU",
+    "disk-full": "A store's disk is full",
+    "disk-hangs": "A store's disk hangs",
+    "pd-dies": "PD's leader dies",
+    "pd-cut-off": "PD's leader is cut off",
+    "pd-disk-hangs": "The disk of PD's leader hangs",
+    "rolling-restart": "All servers restart in turn",
+    "zone-lost": "A zone is lost",
+    "upgrade": "All servers are upgraded",
+}
+
+
+class Seconds(msgspec.Struct, frozen=True):
+    """A length of time. The record proves that it was at least ``least`` and at most ``most``."""
+
+    least: float
+    most: float
+
+
+class Transfers(msgspec.Struct, frozen=True):
+    """A number of transfers, their money, and the ids of the first of them."""
+
+    count: int = 0
+    money: int = 0
+    ids: list[int] = []
+
+
+class Down(msgspec.Struct, frozen=True):
+    """The time from the start of a fault until every region with accounts served again, and went on doing so.
+
+    Attributes:
+        state: ``none`` if no outage was seen; ``seconds.most`` is then the longest one that could have gone unseen.
+            ``until-repair`` if service did not return while the fault lasted, and ``never`` if not before the row
+            ended; ``seconds.most`` then means nothing.
+        regions: how many regions were down at some time.
+    """
+
+    state: Literal["none", "failover", "until-repair", "never"]
+    seconds: Seconds
+    regions: int = 0
+
+
+class Service(msgspec.Struct, frozen=True):
+    """The payments that were due in some period.
+
+    Attributes:
+        failed: those that were not acknowledged, including ``not_begun`` and those in doubt.
+        p99: the latency of the acknowledged ones, from their planned start; None if there are too few.
+    """
+
+    due: int
+    failed: int
+    not_begun: int
+    p50: float | None
+    p99: float | None
+
+
+class Step(msgspec.Struct, frozen=True):
+    """Something that happened after the start of a fault, such as an election.
+
+    Attributes:
+        setting: the timer that governs the wait for it, with its value; empty unless the record shows that.
+    """
+
+    what: str
+    at: Seconds
+    setting: str = ""
+
+
+class Second(msgspec.Struct, frozen=True, array_like=True):
+    """A point of a row's plot: the payments that were due in the second from ``at``, which counts from the fault."""
+
+    at: int
+    due: int
+    ok: int
+    slowest: float | None
+    regions_down: int
+
+
+class Row(msgspec.Struct, frozen=True):
+    """What one failure has cost. Only a ``measured`` row has figures; a figure that is None there is unknown.
+
+    Attributes:
+        failure: a key of ``FAILURES``.
+        state: ``skipped`` if the cluster cannot have it; ``unknown`` if it was spoilt, unverified or interrupted.
+        why: why it is not measured, as a phrase.
+        lasted: from the start of the fault until its repair.
+        lost: acknowledged transfers that the audit did not find whole.
+        in_doubt: transfers without an answer.
+        committed: those of ``in_doubt`` that the audit found.
+        service: from the start of the fault until its repair, or until the end of ``down`` if that is later.
+        whole_again: from the repair until all replicas had caught up.
+        remarks: sentences that must stand beside the figures, such as that the machine was the limit.
+    """
+
+    failure: str
+    state: Literal["measured", "skipped", "unknown"]
+    why: str = ""
+    nodes: list[str] = []
+    lasted: float | None = None
+    lost: Transfers | None = None
+    in_doubt: Transfers | None = None
+    committed: Transfers | None = None
+    down: Down | None = None
+    reads_down: Down | None = None
+    service: Service | None = None
+    whole_again: Seconds | None = None
+    steps: list[Step] = []
+    curve: list[Second] = []
+    remarks: list[str] = []
+
+
+class Table(msgspec.Struct, frozen=True):
+    """All rows of a drill.
+
+    Attributes:
+        payments: how many were due each second.
+        regions: how many had accounts, of ``all_regions``.
+        lost: all lost transfers, also those outside any measured row; None if the audit is incomplete.
+    """
+
+    payments: float
+    rows: list[Row]
+    baseline: Service | None = None
+    accounts: int = 0
+    regions: int = 0
+    all_regions: int = 0
+    lost: Transfers | None = None
+    remarks: list[str] = []
+
+
+def table_of(results: Results) -> Table | None:
+    """Return the table in the results of a run; None if the run was no drill."""
+    table = results.details_of(DRILL_CHECKER).get("table")
+    return None if table is None else msgspec.convert(table, Table)
