@@ -165,6 +165,15 @@ class RunOptions:
     lease_step_s: float = fault_option(
         "60s", DURATION, "How far stale-lease sets the clock of a leader back.", off=60.0
     )
+    drill: tuple[str, ...] | None = fault_option(
+        None,
+        NAMES,
+        "Failures to measure one by one with the workload payments, or all; `quorumquake drill` sets it.",
+        off=None,
+    )
+    failure_time_s: float | None = fault_option(
+        None, DURATION, "How long each failure of a drill lasts. [default: long enough for its failover]", off=None
+    )
     time_limit_s: float = load_option("60s", DURATION, "How long load and faults last, by the cluster's clock.")
     concurrency: int = load_option(10, whole_number(1, 10_000), "Number of concurrent clients.")
     rate: float = load_option(

@@ -13,6 +13,7 @@ from quorumquake.harness.features.client_library import ClientLibrary
 from quorumquake.harness.features.deep.cold_keys import ColdKeys
 from quorumquake.harness.features.deep.feature import Deep
 from quorumquake.harness.features.deep.padding import LongValues, LostValues
+from quorumquake.harness.features.drill.feature import Drill
 from quorumquake.harness.features.driver_limits import DriverLimits
 from quorumquake.harness.features.epochs.feature import Epochs
 from quorumquake.harness.features.evidence.feature import MvccEvidence
@@ -43,6 +44,7 @@ from quorumquake.harness.recorded_check import AdvisoryCheck, RecordedCheck
 FEATURES: list[type[Feature]] = [
     Upgrade,  # first, because it replaces the main phase
     StormRanges,  # likewise
+    Drill,  # likewise
     LeakWatch,  # before all that hold something in a store, so that it ends after them
     Extension,
     WindDown,  # after the features that prolong the main phase, so that it ends them too
