@@ -1,0 +1,231 @@
+"""The result of the command ``drill``, as in its ``drill.json``, and the comparison of two such results."""
+
+from __future__ import annotations
+
+import math
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+
+from quorumquake.harness.core.drill_table import Table
+from quorumquake.harness.core.errors import ExitCode
+
+DRILL_RESULT: Final = "drill.json"
+DRILL_PAGE: Final = "drill.html"  # in the folder of one run; the folder of the command has the usual ``report.html``
+
+Unit = Literal["transfers", "seconds", "share"]
+Judgement = Literal["worse", "better", "equal", "more-repeats", "unknown"]
+
+
+class Column(NamedTuple):
+    """The heading of a column, and the unit of its figures. A share is between 0 and 1. Less is always better."""
+
+    title: str
+    unit: Unit
+
+
+# By the names that limits use, in the order of the table.
+COLUMNS: Final = {
+    "lost": Column("lost", "transfers"),
+    "in-doubt": Column("in doubt", "transfers"),
+    "down": Column("down", "seconds"),
+    "reads-down": Column("reads down", "seconds"),
+    "failed": Column("failed", "share"),
+    "slow": Column("slow (p99)", "seconds"),
+    "whole-again": Column("whole again", "seconds"),
+}
+
+
+class Figure(msgspec.Struct, frozen=True):
+    """A figure with the bounds that the record proves. They are the same if it is exact.
+
+    Attributes:
+        most: None if only a lower bound is known, as for a service that did not return while the fault lasted.
+    """
+
+    least: float
+    most: float | None
+
+    @property
+    def upper(self) -> float:
+        """``most``, or infinity."""
+        return math.inf if self.most is None else self.most
+
+
+class Summary(msgspec.Struct, frozen=True):
+    """One column of one failure, over the repeats that have this figure.
+
+    Attributes:
+        count: how many repeats have it. If there are more, the figure is unknown in the others.
+        lowest: with ``highest``, the range.
+        states: for ``down`` and ``reads-down``, how many repeats had each ``Down.state``.
+    """
+
+    count: int
+    median: Figure
+    lowest: Figure
+    highest: Figure
+    states: dict[str, int] = {}
+
+
+class FailureSummary(msgspec.Struct, frozen=True):
+    """One row of the table, over all repeats.
+
+    Attributes:
+        failure: a key of ``FAILURES``.
+        state: ``measured`` or ``skipped`` if it was so in every repeat; otherwise ``unknown``. An unknown row still
+            has the figures of the repeats that measured it.
+        why: why it is not measured, as a phrase.
+        measured: how many repeats measured it.
+        columns: by the keys of ``COLUMNS``. A figure that no repeat has is missing.
+    """
+
+    failure: str
+    state: Literal["measured", "skipped", "unknown"]
+    why: str = ""
+    measured: int = 0
+    columns: dict[str, Summary] = {}
+
+
+class Repeat(msgspec.Struct, frozen=True):
+    """One run of a drill.
+
+    Attributes:
+        folder: its run folder, relative to ``DrillResult.folder``; empty if it did not begin.
+        verdict: ``valid``, ``anomaly``, ``unknown``, ``failed`` or ``interrupted``.
+        headline: the verdict of its checkers in one line.
+        summary: the reasons in a sentence or two.
+        table: None if the run ended without one.
+        warnings: whatever else qualifies the verdict, each as a sentence.
+    """
+
+    seed: int
+    folder: str
+    code: ExitCode
+    verdict: str
+    headline: str
+    summary: str = ""
+    table: Table | None = None
+    anomalies: list[str] = []
+    warnings: list[str] = []
+    took_s: float = 0.0
+
+
+class LimitOutcome(msgspec.Struct, frozen=True):
+    """Whether a limit holds in every repeat.
+
+    Attributes:
+        text: the limit as the user wrote it.
+        column: a key of ``COLUMNS``.
+        why: a phrase with the worst figure, or with what is unknown; for a limit on all failures, also which count.
+        rows: the verdict for each failure that counts.
+    """
+
+    text: str
+    column: str
+    verdict: Literal["holds", "broken", "unknown"]
+    why: str
+    rows: dict[str, str] = {}
+
+
+class DrillResult(msgspec.Struct, frozen=True):
+    """What the failures of a drill have cost, over all its repeats.
+
+    Attributes:
+        headline: the verdict in one line.
+        tested: the cluster in words, such as ``a simulated cluster``.
+        is_simulated: then the seconds are those of a model, and every view must say so prominently.
+        folder: the folder with the page and the runs.
+        page: the path of the page.
+        facts: what a report says about the runs, such as the versions of the servers, by its heading.
+        settings: the options that shape the figures, such as ``--tick-ms``, and the timers that the runs recorded.
+        named: the failures that the user chose; empty for the default list.
+        notes: sentences that qualify the table, beside the remarks in the tables of the repeats.
+    """
+
+    code: ExitCode
+    headline: str
+    tested: str
+    is_simulated: bool
+    folder: str
+    page: str
+    repeats: list[Repeat]
+    rows: list[FailureSummary]
+    limits: list[LimitOutcome] = []
+    facts: dict[str, str] = {}
+    settings: dict[str, str] = {}
+    named: list[str] = []
+    notes: list[str] = []
+
+
+class DrillSide(msgspec.Struct, frozen=True):
+    """One of two compared drills. ``path`` is as the user gave it; the other fields are those of its result."""
+
+    path: str
+    code: ExitCode
+    headline: str
+    tested: str
+    is_simulated: bool
+    repeats: int
+    facts: dict[str, str] = {}
+
+
+class ChangedSetting(msgspec.Struct, frozen=True):
+    """A setting that differs between two drills. A value is empty if that side does not have the setting."""
+
+    name: str
+    a: str
+    b: str
+
+
+class ComparedFigure(msgspec.Struct, frozen=True):
+    """One column of one failure in both drills.
+
+    Attributes:
+        a: None if that side does not have the figure.
+        judgement: of B against A; ``unknown`` if more repeats would not help.
+        test: a phrase with the evidence for the judgement, or with what is missing.
+        margin: the least relevant difference, in the unit of the column.
+        repeats_needed: with ``more-repeats``, about how many each side needs in all.
+    """
+
+    a: Summary | None
+    b: Summary | None
+    judgement: Judgement
+    test: str
+    margin: float | None = None
+    repeats_needed: int | None = None
+
+
+class ComparedFailure(msgspec.Struct, frozen=True):
+    """One row in both drills.
+
+    Attributes:
+        judgement: the first of ``worse``, ``better``, ``more-repeats``, ``unknown`` and ``equal`` that a column has.
+        columns: by the keys of ``COLUMNS``; empty if a side has not measured the failure.
+        why: why it has no columns, as a phrase.
+    """
+
+    failure: str
+    judgement: Judgement
+    columns: dict[str, ComparedFigure] = {}
+    why: str = ""
+
+
+class DrillComparison(msgspec.Struct, frozen=True):
+    """Two drills side by side.
+
+    Attributes:
+        headline: the verdict in one line.
+        method: sentences that state the test.
+        notes: sentences that must stand beside the table, such as that the loads differ.
+    """
+
+    code: ExitCode
+    headline: str
+    a: DrillSide
+    b: DrillSide
+    settings: list[ChangedSetting]
+    rows: list[ComparedFailure]
+    method: list[str]
+    notes: list[str] = []
