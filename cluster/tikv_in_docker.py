@@ -47,6 +47,7 @@ from quorumquake.cluster.hosts.docker.objects import (
 )
 from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER, lock_cluster, own_identity
 from quorumquake.cluster.hosts.host import STOP_S, Host, MachineLimits
+from quorumquake.cluster.hosts.slow_servers import SlowServers
 from quorumquake.cluster.hosts.threads import ServerThreads
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
@@ -144,7 +145,9 @@ class DockerCluster(TikvCluster):
             self.disks = ServerDisks(
                 self.servers, lambda: {h.name: h.disk for h in self.hosts.values() if h.disk and h.network}
             )
-        self._threads = ServerThreads(self.servers, "" if shares_machine else locality.NEEDS_THIS_MACHINE.reason)
+        why_not_here = "" if shares_machine else locality.NEEDS_THIS_MACHINE.reason
+        self._threads = ServerThreads(self.servers, why_not_here)
+        self._slow = SlowServers(self.servers, why_not_here)
         if self.clocks:
             self.clocks.traceable = self._traceable
         self.delays = Delays(self.networks, self.reachable)
@@ -166,7 +169,7 @@ class DockerCluster(TikvCluster):
     def _abilities(self) -> list[object]:
         """Return the parts that add faults. A cluster that outlives its run has only those that ``heal`` can undo."""
         handovers = Handovers(self.api, self.servers.name_at)
-        parts: list[object] = [self.clocks, self.disks, self.failpoints, handovers, StoreMembership(self)]
+        parts: list[object] = [self.clocks, self.disks, self.failpoints, handovers, StoreMembership(self), self._slow]
         if self._origin != "for a run":
             return parts
         return [
@@ -189,6 +192,7 @@ class DockerCluster(TikvCluster):
     async def _traceable(self, node: str) -> AsyncIterator[None]:
         async with (
             self._threads.untraced(node),
+            self._slow.unstarved(node),
             self.disks.unhindered(node) if self.disks else contextlib.nullcontext(),
         ):
             yield
@@ -511,11 +515,12 @@ class DockerCluster(TikvCluster):
     async def residue(self, least_ms: float = TRUE_MS) -> list[str]:
         """Describe the faults that are still in force on the nodes, including packet delays and failpoints."""
         found = await super().residue(least_ms) + (await self.delays.residue() if self.shares_machine else [])
-        return found + await self.failpoints.residue()
+        return found + await self._slow.residue() + await self.failpoints.residue()
 
     async def heal(self) -> list[str]:
         """Undo all faults on the nodes, including packet delays and failpoints; return what could not be undone."""
-        failures = (await self.delays.clear() if self.shares_machine else []) + await super().heal()
+        failures = await self._slow.clear()
+        failures += (await self.delays.clear() if self.shares_machine else []) + await super().heal()
         return failures + await self.failpoints.clear()
 
     async def add_host(self, node: str) -> None:

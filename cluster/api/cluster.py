@@ -11,6 +11,7 @@ import msgspec
 from quorumquake.cluster.api.backups import DISTURB_STORAGE
 from quorumquake.cluster.api.faults import Clocks, Disks, Faults, Leaders, Membership, Network, Processes, Regions
 from quorumquake.cluster.api.inside_stores import CHANGE_SETTINGS, DAMAGE_FILES, SLOW_THREADS
+from quorumquake.cluster.api.slow_stores import DELAY_SYNCS, LIMIT_CPU
 from quorumquake.cluster.api.store import Store
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.history.server_exits import ServerExit
@@ -95,6 +96,8 @@ WHY_UNLISTED: Final = {
     ),
     KEEP_OUTAGES: "it needs a cluster that the run creates: use --cluster sim or --cluster docker",
     DISTURB_STORAGE: "it needs --backups and --cluster docker",
+    DELAY_SYNCS: "it needs --cluster sim or --cluster docker",
+    LIMIT_CPU: "it needs --cluster docker",
     REPLACE_NODES: "it needs --cluster docker",
     SET_FAILPOINTS: "it needs --cluster docker, and a TiKV that was built with failpoints",
     HURRY_COMMITS: "it needs a real TiKV with --client client-go, and no --target",

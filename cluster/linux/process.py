@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import signal
 from pathlib import Path
 from typing import Final
 
@@ -59,3 +60,13 @@ def has_capabilities(*capabilities: int) -> bool:
         held = int(effective.split()[1], 16)
         return all(held >> capability & 1 for capability in capabilities)
     return False
+
+
+def is_ending(pid: int) -> bool:
+    """Whether a process has given up its memory, or has got SIGKILL."""
+    with contextlib.suppress(OSError):
+        fields = dict(
+            line.partition(":")[::2] for line in Path(f"/proc/{pid}/status").read_text("latin-1").splitlines()
+        )
+        return "VmSize" not in fields or bool(int(fields["ShdPnd"], 16) >> (signal.SIGKILL - 1) & 1)
+    return True

@@ -22,6 +22,7 @@ from quorumquake.cluster.api import (
     OnStep,
     ignore_step,
 )
+from quorumquake.cluster.api.slow_stores import DELAY_SYNCS, LIMIT_CPU
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.sim import wire
@@ -111,9 +112,10 @@ class SimCluster:
     def capabilities(self) -> Mapping[str, Capability]:
         """Return for each kind of fault whether the simulation models it."""
         unsupported = dict.fromkeys((*ASPECTS, KILL_CLIENT), Capability(available=False, reason=self.faults.reason))
-        supported = dict.fromkeys(("loss", "delay", KEEP_OUTAGES, *ABILITIES), Capability(available=True))
+        supported = dict.fromkeys(("loss", "delay", KEEP_OUTAGES, DELAY_SYNCS, *ABILITIES), Capability(available=True))
         no_rules = Capability(available=False, reason="the simulated cluster has no placement rules")
-        return self.faults.capabilities() | unsupported | supported | {PLACE_REPLICAS: no_rules}
+        no_cpu = Capability(available=False, reason="simulated servers take no CPU time: use --cluster docker")
+        return self.faults.capabilities() | unsupported | supported | {PLACE_REPLICAS: no_rules, LIMIT_CPU: no_cpu}
 
     def facilities(self) -> Facilities:
         """Return the simulation's optional components.

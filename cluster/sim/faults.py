@@ -9,7 +9,8 @@ from typing import Any, Final
 from quorumquake.cluster.api import Cut, Degradation, Evidence
 from quorumquake.cluster.sim.leaders import CONTROL, SimLeaders
 from quorumquake.cluster.sim.network import SimNetwork
-from quorumquake.cluster.sim.node import SimNode
+from quorumquake.cluster.sim.node import FSYNC_NS, SimNode
+from quorumquake.cluster.sim.raft import RaftNode
 from quorumquake.harness.core.time import MILLISECOND
 
 _MAX_LATENCY_NS: Final = 3 * MILLISECOND  # more than any message takes on a link without faults and of latency 1
@@ -147,6 +148,22 @@ class SimFaults(SimLeaders):
         state = "dead" if not node.alive else "paused" if node.paused else "running"
         verified = state == expected and answers == (expected == "running")
         return Evidence(verified, {"state": state, "answers": answers})
+
+    # Disks.
+
+    async def delay_syncs(self, node: str, delay_ms: int) -> Evidence:
+        """Add this time to each fsync; verified by timing one, unless the process is down."""
+        target = self._nodes[node]
+        assert isinstance(target, RaftNode)
+        before_ns, target.disk.delay_ns = target.disk.delay_ns, delay_ms * MILLISECOND
+        began = self._loop.now()
+        ends: list[int] = []
+        if target.alive:
+            target.disk.sync(lambda: ends.append(self._loop.now()), lambda: None)
+            await self._loop.sleep_until(began + before_ns + target.disk.delay_ns + 2 * max(FSYNC_NS) + MILLISECOND)
+        if not ends:
+            return Evidence(not delay_ms, {"delay_ms": delay_ms, "state": "dead"})
+        return Evidence(ends[0] - began >= delay_ms * MILLISECOND, {"delay_ms": delay_ms, "sync_ns": ends[0] - began})
 
     # Clocks.
 

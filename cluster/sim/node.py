@@ -193,9 +193,13 @@ class Disk:
 
     The kernel completes an fsync even while the process is paused, but not after a kill: for unsynced writes, a kill
     stands for a power failure. One fsync runs at a time; requests that arrive meanwhile share the next one.
+
+    Attributes:
+        delay_ns: what a fault adds to each fsync.
     """
 
     def __init__(self, node: SimNode, stream: Stream) -> None:
+        self.delay_ns = 0
         self._node = node
         self._bits = stream.bits
         self._waiting: list[tuple[Action, Action]] = []
@@ -221,7 +225,8 @@ class Disk:
         batch, self._waiting = self._waiting, []
         self._busy = True
         loop = self._node.loop
-        loop.post(loop.instant + FSYNC_NS[self._bits(6)], self._complete, (self._node.incarnation, batch))
+        takes_ns = FSYNC_NS[self._bits(6)] + self.delay_ns
+        loop.post(loop.instant + takes_ns, self._complete, (self._node.incarnation, batch))
 
     def _complete(self, incarnation: int, batch: list[tuple[Action, Action]]) -> None:
         if incarnation != self._node.incarnation:

@@ -104,6 +104,12 @@ class DockerLikeFaults(SimFaults):
     async def slow_threads(self, node, pools, stall_ms):
         return self._disk(f"{node} has slow threads", bool(pools))
 
+    async def delay_syncs(self, node, delay_ms):
+        return self._disk(f"{node} has slow syncs", bool(delay_ms))
+
+    async def limit_cpu(self, node, percent):
+        return self._disk(f"{node} is starved", bool(percent))
+
     async def change_settings(self, node, settings):
         return self._disk(f"{node} has changed settings", bool(settings))
 
