@@ -40,6 +40,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure as EnvironmentFai
 from quorumquake.harness.core.errors import ExitCode as ExitCode
 from quorumquake.harness.core.errors import QuorumquakeError as QuorumquakeError
 from quorumquake.harness.core.errors import UsageError as UsageError
+from quorumquake.harness.core.facts import Facts as Facts
 from quorumquake.harness.core.generator_simulation import simulate as simulate
 from quorumquake.harness.core.generators import any_of as any_of
 from quorumquake.harness.core.generators import at_times as at_times

@@ -21,6 +21,7 @@ from quorumquake.reports.plots import NO_FIGURES
 pytest_plugins = [
     "tests.support.beds",
     "tests.support.needs",
+    "tests.support.nonsense",
     "tests.support.properties",
     "tests.support.standin.fixtures",
     "tests.support.sql.fixtures",

@@ -19,6 +19,7 @@ from quorumquake.checkers.feed.findings import Findings
 from quorumquake.checkers.feed.subscriptions import Subscription
 from quorumquake.checkers.requests.history import ABSENT, Exchange, History, shown, start_of
 from quorumquake.checkers.store.programs import FEED_STALLED, Violation
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.feed import Attempt, Opened, Outcome, Row, RowKind
 from quorumquake.harness.core.requests import Message
 
@@ -40,8 +41,9 @@ def judge_stalls(exchanges: Sequence[Exchange]) -> Iterator[Violation]:
     """Yield the subscriptions that did not send what they owed."""
     for step, sent in exchanges:
         if sent.answer.get("stalled"):
-            owed = next(words for name, words in _AWAITED.items() if name in sent.request)
-            yield Violation(FEED_STALLED, (step,), f"Subscription {sent.request['id']} did not {owed}.")
+            owed = next(name for name in _AWAITED if name in sent.request)
+            words = f"Subscription {sent.request['id']} did not {_AWAITED[owed]}."
+            yield Violation(FEED_STALLED, (step,), words, facts=Facts(kind=owed))
 
 
 def judge_feed(history: History) -> Iterator[Violation]:

@@ -15,7 +15,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
-from quorumquake.harness.outcomes.fuzz import as_in_a_run
+from quorumquake.harness.outcomes.crash import as_in_a_run
 from quorumquake.harness.outcomes.listed import ListedFinding, new_first
 from quorumquake.reports.fuzz import render_fuzz
 from quorumquake.reports.known import draft_entry

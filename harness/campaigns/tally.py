@@ -42,17 +42,15 @@ class Tally(msgspec.Struct):
         workload: the workload of all trials; None if the search draws it, or has none.
         given: the options that the user has fixed for all trials.
         drawn: how far the search has drawn; a continued one draws what follows.
-        has_facts: as in ``Results``.
     """
 
     seed: Count
     workload: str | None
     given: dict[str, Any]
     drawn: Count = 0
-    has_facts: bool = True
 
     def add_facts(self) -> None:
-        """Complete a tally of a release that stored no facts."""
+        """Complete a tally that lacks the field ``has_facts``, because its release stored no facts."""
 
 
 T = TypeVar("T", bound=Tally)

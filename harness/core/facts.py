@@ -78,4 +78,4 @@ NO_FACTS: Final = Facts()
 
 
 def _joined(own: Any, others: Any) -> Any:
-    return tuple(dict.fromkeys(own + others)) if isinstance(own, tuple) else own or others
+    return tuple(dict.fromkeys([*own, *others])) if isinstance(own, tuple) else own or others

@@ -7,7 +7,7 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgspec
 
@@ -18,35 +18,17 @@ from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.known import KnownAnomaly, Recognition, quoted_line
+from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.panics import panic_signature
 from quorumquake.harness.core.steps import SUBSCRIBE, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
-from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.outcomes.crash import Crash, as_in_a_run
 from quorumquake.harness.outcomes.known import entries_of
 from quorumquake.harness.outcomes.listed import ListedFinding
 
 MOST_UNSTABLE: Final = 0.05  # of the programs in lockstep
 _OF_LIBRARY: Final = {"fail": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN, "ignore": ExitCode.VALID}
-
-
-class Crash(NamedTuple):
-    """A server that crashed beside programs."""
-
-    sentence: str
-    facts: Facts
-
-    @staticmethod
-    def of(ended: ServerExit) -> Crash:
-        """Return the crash with a sentence on the server's exit, followed by the cause from its log."""
-        facts = Facts.of_crash(ended.node, " ".join(ended.evidence))
-        return Crash(" ".join(filter(None, (f"{ended.describe()}.", facts.message))), facts)
-
-    @property
-    def signature(self) -> str:
-        """What two crashes share if they have the same panic."""
-        return panic_signature(self.facts.message)
 
 
 class FuzzFinding(msgspec.Struct):
@@ -340,8 +322,3 @@ class FuzzResult(msgspec.Struct):
             (True, ExitCode.VALID, "Valid: no anomaly found" + (" but the accepted ones" if self.findings else "")),
         )
         self.exit_code, self.headline = next((int(code), words) for holds, code, words in ends if holds)
-
-
-def as_in_a_run(crash: str) -> str:
-    """Return a sentence of ``fuzz`` on a crash in the words of a run, so that one entry of ``--known`` fits both."""
-    return "(exit code 1): " + quoted_line(crash).replace(" [location=", " [backtrace=] [location=")

@@ -13,7 +13,8 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import NO_FACTS
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import REPORT
-from quorumquake.harness.outcomes.fuzz import Crash, FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.crash import Crash
+from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.harness.outcomes.listed import ListedFinding
 
 BOTH: Final = "A and B"

@@ -31,7 +31,7 @@ _ERROR: Final = re.compile(r"The last error(?: from \S*?)?: (.*?)\.(?= At the bo
 _APPLIED: Final = re.compile(r"it has applied index (\d{1,18}) of")
 _COLD_KEY: Final = re.compile(r"cold key (\d{1,18})")
 _TRANSACTION: Final = re.compile(r"\btransaction (\d{1,19})\b")
-_INDEX: Final = re.compile(r"\bindex (\d{1,12})\b")
+_INDEX: Final = re.compile(r"(?<!applied )\bindex (\d{1,12})\b")
 _STUCK_CALL: Final = re.compile(r"The store did not complete (\w+),")
 _OWED: Final = {"a later write": "marker", "its resolved timestamp": "resolved", "its region had changed": "ended"}
 _PLACE: Final = re.compile(r'\[location=[^]]+\]|"location":"[^"]+"|panicked at \S+\.rs:\d+| at \S+\.go:\d+\.?$')
@@ -92,7 +92,7 @@ def with_signature(finding: Finding) -> Finding:
         return finding
     # Tallies of 61a251f0 have several forms of a crash's signature, and a summary may be cut before its place.
     summary = " ".join([finding.summary, *_PLACE.findall(finding.signature)[:1]])
-    return replace(finding, signature=panic_signature(quoted_line(summary)))
+    return replace(finding, new_signature=panic_signature(quoted_line(summary)))
 
 
 def _first(pattern: re.Pattern[str], text: str) -> str:

@@ -6,11 +6,15 @@ import datetime as dt
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from quorumquake.checkers.bank.columns import BANK_ENCODER
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.history.traced_request import StoreAnswer, TracedRequest
 from quorumquake.reports.story.build import build_story
 from quorumquake.reports.story.model import Story
@@ -61,6 +65,12 @@ class Finding:
         time = dt.datetime.fromtimestamp(ms / 1000, dt.UTC).isoformat()
         with (self.folder.logs / f"{node}.log").open("a") as file:
             file.write(f'{time} [INFO] ["{message}"] [region_id={region}]\n')
+
+    def crash(self, end: ServerExit) -> None:
+        """Replace the anomalies by the crash of a server."""
+        self.details = {"exits": msgspec.to_builtins([end])}
+        facts = Facts.of_crash(end.node, end.panic)
+        self.anomalies = [Anomaly("server-crash", [], f"the server {end.describe()}", end_ns=end.time, facts=facts)]
 
     def history(self) -> History:
         return History.from_ops(self.bank.ops(), BANK_ENCODER)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.checkers.progress.explain import explain
+from quorumquake.checkers.progress.explain import explain, facts_of
 from quorumquake.checkers.progress.stalls import Stall
 from quorumquake.harness.campaigns import trial
 from quorumquake.harness.config.options import RunSpec
@@ -31,6 +31,8 @@ from quorumquake.reports.statistics import overview
 from quorumquake.reports.story.build import build_story
 from tests.reports import made
 
+pytestmark = pytest.mark.usefixtures("nonsense")
+
 LOG = Path(__file__).with_name("blocked-replica.log").read_text()
 ORIGIN = dt.datetime(2027, 1, 4, 5, 3, 55, tzinfo=dt.UTC)
 HISTORY = History.from_ops(made.bank_run(seconds=3).ops(), PlainEncoder())  # it ends long before the stall
@@ -45,7 +47,7 @@ def stall(kind="replica", start_s=111, node="kv1"):
     attempt = Attempt(kind, 2104, node, node, "the store has no such replica")
     found = Stall(start_s * SECOND, 175 * SECOND, attempt, proof=attempt)
     text = f"stalled-{kind}: {explain(found, 64_000, [])}"
-    return Anomaly(f"stalled-{kind}", [], text, start_ns=found.start, end_ns=found.end)
+    return Anomaly(f"stalled-{kind}", [], text, start_ns=found.start, end_ns=found.end, facts=facts_of(found))
 
 
 def results_with(anomaly, **changes):
@@ -146,6 +148,7 @@ def test_an_early_stop_is_no_error(tmp_path, failure, is_error):
     assert ("error" in note, "error" in line) == (is_error, is_error)
 
 
+@pytest.mark.usefixtures("true_sentences")
 def test_the_summary_of_a_trial_that_stopped_early_tells_the_anomaly(tmp_path, monkeypatch):
     results = results_with(stall(), failure=GAVE_UP)
     finished = Finished(RunFolder(tmp_path), results, HISTORY, ExitCode.ANOMALY, results.failure)

@@ -12,14 +12,14 @@ CLUSTER = USERS_CLUSTER["description"] | {"pd": ["pd.invalid:2379"], "nodes": NO
 OF_TIKV, OF_PD, OF_LIBRARY = "version of TiKV", "version of PD", "Versions of the library"
 
 
-def verdict(checker, name, **more):
-    anomaly = {"name": name, "ops": [], "explanation": name, "end_ns": 5}
+def verdict(checker, name, nodes=(), **more):
+    anomaly = {"name": name, "ops": [], "explanation": name, "end_ns": 5, "facts": {"nodes": nodes}}
     return {"checker": checker, "valid": False, "anomalies": [anomaly], "counts": {name: 1}, **more}
 
 
 def crash(node, name="server-crash"):
     exits = [{"time": time, "node": each, "exit_code": 1, "cause": "crash"} for time, each in ((1, "kv2"), (5, node))]
-    return verdict("servers", name, details={"exits": exits})
+    return verdict("servers", name, [node], details={"exits": exits})
 
 
 @pytest.fixture(scope="module")

@@ -2,10 +2,10 @@
 
 import pytest
 
-from quorumquake.checkers.progress.explain import explain
+from quorumquake.checkers.progress.explain import explain, facts_of
 from quorumquake.checkers.progress.stalls import Stall
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
-from quorumquake.harness.core.probes import Attempt
+from quorumquake.harness.core.probes import Attempt, ReplicaState
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
@@ -13,6 +13,8 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.story.build import build_story
 from tests.support.storm_model import MissedMergeSticks
+
+pytestmark = pytest.mark.usefixtures("nonsense")
 
 LINES = [
     '["create peer"] [peer_id=2] [region_id=1]',
@@ -35,10 +37,12 @@ def folder(tmp_path):
 
 
 def story_in(folder):
-    attempt = Attempt("replica", 1, "kv2", "kv1", "it has applied index 8 of 12")
+    replicas = {node: ReplicaState("follower", 6, "kv1", 12, 12, at, (1, 1)) for node, at in (("kv1", 12), ("kv2", 8))}
+    attempt = Attempt("replica", 1, "kv2", "kv1", "it has applied index 8 of 12", replicas=replicas)
     stall = Stall(30 * SECOND, 99 * SECOND, attempt, proof=attempt)
     text = f"stalled-replica: {explain(stall, 64_000, [])}"
-    verdict = Verdict("progress", False, [Anomaly("stalled-replica", [], text, start_ns=stall.start, end_ns=stall.end)])
+    anomaly = Anomaly("stalled-replica", [], text, start_ns=stall.start, end_ns=stall.end, facts=facts_of(stall))
+    verdict = Verdict("progress", False, [anomaly])
     results = Results(valid=False, verdicts=[verdict], cluster="docker")
     return build_story(folder, results, History.from_ops([Op(0, 0, NEMESIS, INFO, SETTLE, {})], PlainEncoder()))
 

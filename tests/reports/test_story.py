@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Region, ReplicaRecords, WriteRecord
@@ -14,6 +15,8 @@ from quorumquake.reports.story import build
 from quorumquake.reports.terminal import run_text
 from tests.reports.finding import COMMIT_TS, KEY, OLD_TS, READ_TS, REGION, START_TS, Finding, request
 from tests.support.broken_rules import broken, rules_with
+
+pytestmark = pytest.mark.usefixtures("nonsense")
 
 ASYNC = request("Prewrite", 300, {"min_commit_ts": COMMIT_TS}, modes=("async",))
 TWO_PHASE = request("Prewrite", 300)
@@ -161,18 +164,18 @@ def test_a_deleted_cold_key_that_returns_points_to_garbage_collection(finding):
     for number, do, ts in ((1, "delete", START_TS - 5), (2, "get", READ_TS)):
         for done in ({}, {"ts": ts}):
             finding.bank.add((1_000 + number) * MS, "nemesis", "info", "cold-keys", {"id": number, "do": do, **done})
-    finding.anomalies = [Anomaly("cold-key-changed", [6, 8], "cold-key-changed: the get found a value in cold key 1.")]
+    finding.anomalies = [Anomaly("cold-key-changed", [6, 8], "", facts=Facts(keys=(1,)))]
     replicas = [replica("kv1", [WriteRecord("Del", START_TS, COMMIT_TS), OLD]), replica("kv2", [OLD])]
     save(finding, replicas, READ_TS, b"qq/cold-keys/run/key/001")
     story = finding.story()
+    assert story.title.endswith(": cold key 1")
     assert "step 1 was on kv1, but not on kv2. It is below the safe point" in story.observed[0]
     assert "delete mark" in story.inferred[0]
 
 
 def test_a_crash_has_its_panic_its_backtrace_and_the_events_of_its_region(finding):
     end = ServerExit(500 * MS, "kv1", 1, "crash", ['[FATAL] ["[region 7] 8 gap"] [backtrace="0: apply\\n1: poll\\n"]'])
-    finding.details = {"exits": msgspec.to_builtins([end])}
-    finding.anomalies = [Anomaly("server-crash", [], f"the server {end.describe()}")]
+    finding.crash(end)
     finding.log(400, "kv1", "restored snapshot")
     finding.log(600, "kv2", ELECTED)
     story = finding.story()

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from quorumquake.harness.core.time import MILLISECOND as MS
-from quorumquake.harness.core.verdict import Anomaly, Incident
+from quorumquake.harness.core.verdict import Incident
 from quorumquake.harness.history.mvcc_records import LockRecord
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.history.traced_request import MetLock
@@ -15,6 +15,8 @@ from quorumquake.reports.terminal import run_text
 from quorumquake.reports.wording import first_finding
 from tests.reports.finding import COMMIT_TS, KEY, READ_TS, START_TS, Finding, request
 from tests.reports.test_story import ASYNC, COMMIT, DUE, ELECTED, OLD, RESIGNED, TWO_PHASE, check, replica, save
+
+pytestmark = pytest.mark.usefixtures("nonsense")
 
 SCAN = request("Scan", 400, keys=())
 ON_KV2 = request("Get", 400, store="kv2")
@@ -120,8 +122,7 @@ def test_a_power_loss_may_have_taken_the_lock(finding):
 def test_a_failed_start_blames_unsynced_data_only_without_another_cause(finding, line, restarted, blames_data):
     finding.bank.fault("store-power-loss", 320 * MS, 380 * MS, ["kv1"], {})
     end = ServerExit(500 * MS, "kv1", 1, "crash", [f'[FATAL] ["{line}"]'], restarted, failed_starts=2)
-    finding.details = {"exits": msgspec.to_builtins([end])}
-    finding.anomalies = [Anomaly("server-crash", [], f"the server {end.describe()}")]
+    finding.crash(end)
     story = finding.story()
     assert "lost power" in story.observed[0]
     assert bool(story.inferred) is blames_data

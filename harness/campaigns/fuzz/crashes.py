@@ -20,7 +20,8 @@ from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
 from quorumquake.harness.core.text import count
-from quorumquake.harness.outcomes.fuzz import Crash, FuzzFinding
+from quorumquake.harness.outcomes.crash import Crash
+from quorumquake.harness.outcomes.fuzz import FuzzFinding
 
 SHRINK_S: Final = 900.0  # enough for some 30 new clusters
 REPETITIONS: Final = 2

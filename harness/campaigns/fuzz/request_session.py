@@ -29,7 +29,8 @@ from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.request_steps import BASIC
 from quorumquake.harness.core.steps import Program, Trace
-from quorumquake.harness.outcomes.fuzz import Crash, FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.crash import Crash
+from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.tuning import batch_scheduling
 from quorumquake.reports.console import say

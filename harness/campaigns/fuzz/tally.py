@@ -60,6 +60,7 @@ class FuzzTally(Tally, kw_only=True):
     client_ended: bool = False
     search: Literal["programs"] = "programs"
     schema_version: Literal[2] = 2
+    has_facts: bool = True
 
     def __post_init__(self) -> None:
         shrunk = sum(each.is_shrunk for each in self.result.findings)

@@ -15,7 +15,7 @@ from quorumquake.cluster.tikv.clients.client_go.lanes import Lanes
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.fuzz import Crash
+from quorumquake.harness.outcomes.crash import Crash
 
 _LOOK_EVERY_S: Final = 1.0
 

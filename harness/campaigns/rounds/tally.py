@@ -121,6 +121,7 @@ class RoundsTally(TallyBySort):
     search: Literal["rounds"] = "rounds"
     schema_version: Literal[1] = 1
     left_out: list[LeftOut] = msgspec.field(default_factory=list)
+    has_facts: bool = True
 
     def add_facts(self) -> None:
         """Give the crashes of an older tally today's signatures."""

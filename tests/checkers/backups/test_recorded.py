@@ -12,6 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.backups.checker import BackupChecker, judge
+from quorumquake.checkers.backups.log import ANNOUNCED
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import recognise_anomaly
 from quorumquake.harness.core import backups
@@ -26,12 +27,15 @@ from quorumquake.harness.core.backups import (
     Summed,
     crc64,
 )
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.feed import ABSENT, Attempt, Complete, Outcome
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.story.build import build_story
+
+pytestmark = pytest.mark.usefixtures("nonsense")
 
 HERE = Path(__file__).parent
 OTHER_VALUE = "other#0123456789abcdef#5"
@@ -237,7 +241,7 @@ def test_the_story_has_the_flushes_of_the_store_that_announced_too_much():
     results = Results(valid=False, verdicts=[verdict], cluster="docker")
     story = build_story(RunFolder(HERE / "retried-flush"), results, history)
     (store,) = {step.who for step in story.steps}
-    assert story.sentence.startswith(f"The store {store} announced")
+    assert store == verdict.anomalies[0].about.node
     assert [step.what for step in story.steps][-2:] == ["failed to flush", "finished a flush"]
 
 
@@ -271,13 +275,10 @@ QUEUED = """\
 def test_a_commit_behind_a_queued_flush_is_another_bug(tmp_path, log, expected):
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs/kv4.log").write_text(log)
-    text = (
-        "the store kv4 announced a checkpoint. It announced 471592564425228289 for all keys. The first, the write of "
-        "key 1/1 (start_ts 471592563703545859, commit_ts 471592564399013889), is in no file."
-    )
+    facts = Facts(kind=ANNOUNCED, nodes=("kv4",), timestamps=(471592564425228289, 471592564399013889))
     history = History.from_ops([Op(0, 0, 0, INVOKE, "read"), Op(0, 1, 0, OK, "read")])
     record = RunRecord(history, {"TiKV": ["9.0.0-beta.2"]}, folder=RunFolder(tmp_path))
-    label = recognise_anomaly(Anomaly(MISSING, [], text), record, {})
+    label = recognise_anomaly(Anomaly(MISSING, [], "", facts=facts), record, {})
     assert (label.id, label.relation) == expected
 
 
@@ -303,7 +304,7 @@ def test_the_writes_of_overwritten_metadata_are_missing_and_no_store_is_blamed(r
     until_last = record.index(of(record, Announced)[-1]) - record.index(first) - 1
     overwritten(record, WITHOUT_PD, entries_later=until_last if is_announced else 0)
     (anomaly,) = judge(record).anomalies
-    assert (anomaly.name, WITHOUT_PD in anomaly.explanation, "kv" in anomaly.explanation) == (MISSING, True, False)
+    assert (anomaly.name, anomaly.about.file, anomaly.about.nodes) == (MISSING, WITHOUT_PD, ())
     assert label_on("8.5.4", anomaly) == ("overwritten-log-metadata", "matches")
     assert label_on("8.5.5", anomaly) == ("overwritten-log-metadata", "regression")
 
@@ -332,5 +333,5 @@ def test_metadata_that_is_written_again_with_its_rows_loses_nothing(record):
 def test_a_missing_write_without_a_proof_resembles_the_bug_of_its_release(tmp_path, version, flush_ts, expected):
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs/kv4.log").write_text(f"{QUEUED.splitlines()[1]} [flush_ts={flush_ts}]\n")
-    anomaly = Anomaly(MISSING, [], "the store kv4 announced a checkpoint of the log backup")
+    anomaly = Anomaly(MISSING, [], "", facts=Facts(kind=ANNOUNCED, nodes=("kv4",)))
     assert label_on(version, anomaly, tmp_path) == (expected, "resembles")

@@ -10,8 +10,11 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.shipped.programs import PROVABLE, recognise_program
 from quorumquake.checkers.store.programs import CRASH, Violation, judge
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.steps import Exchange, Program, Step, Trace
+
+pytestmark = pytest.mark.usefixtures("nonsense")
 
 
 class Records(msgspec.Struct):
@@ -131,7 +134,7 @@ def steps_of_panic(*numbers):
     ("program", "text", "relation"),
     [
         (PANICS, RECORDS.panic, "matches"),
-        (PANICS, Violation(CRASH, (), f"A server crashed: {RECORDS.panic}."), "matches"),
+        (PANICS, Violation(CRASH, (), "", facts=Facts.of_crash("kv1", RECORDS.panic)), "matches"),
         (PANICS, RECORDS.panic.replace(".rs:314", ".rs:299"), "matches"),
         (PANICS, RECORDS.panic.replace("location=src/", "location=/workspace/source/tikv/src/"), "matches"),
         (PANICS, RECORDS.panic.replace("txn/actions/check_txn_status", "mvcc/reader/mod"), "resembles"),

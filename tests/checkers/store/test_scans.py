@@ -32,7 +32,7 @@ def anomalies(*steps):
         writer.begin(process, f, value)
         if outcome:
             writer.end(process, result, outcome).ops[-1].ext = notes
-    return [name for name, _, _ in find_wrong_scans(History.from_ops(writer.ops, PlainEncoder()))]
+    return [name for name, *_ in find_wrong_scans(History.from_ops(writer.ops, PlainEncoder()))]
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,7 @@ def anomalies(text, read):
         else:
             kind, value = word[:-1].replace("w", "invoke"), int(word[-1])
             ops.append(Op(at, at, value, kind, "write", [[7, value]], ext={"commit_ts": value}))
-    return "".join(name for name, _, _ in find_wrong_reads(History.from_ops(ops, PlainEncoder())))
+    return "".join(name for name, *_ in find_wrong_reads(History.from_ops(ops, PlainEncoder())))
 
 
 @pytest.mark.parametrize(

@@ -23,13 +23,16 @@ from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.fuzz import Crash, FuzzResult
+from quorumquake.harness.outcomes.crash import Crash
+from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports.ci_output import junit
 from quorumquake.reports.fuzz import outcomes_of
 from quorumquake.reports.many_runs import runs_text
 from quorumquake.reports.rounds import rounds_overview, rounds_text
 from tests.support.programs import program_of
+
+pytestmark = pytest.mark.usefixtures("nonsense")
 
 KNOWN = Recognition("a-bug", "a title", "https://example.org/1", "v8.5.4", "matches")
 
@@ -118,6 +121,7 @@ def test_the_format_of_the_log_does_not_change_a_signature():
 
 @pytest.mark.parametrize("has_program", [True, False])
 @pytest.mark.parametrize(("line", "code"), [(10, ExitCode.UNKNOWN), (20, ExitCode.ANOMALY)])
+@pytest.mark.usefixtures("true_sentences")
 def test_the_entry_for_the_panic_of_a_run_also_counts_in_fuzz(has_program, line, code):
     def log(number, line):
         return [tikv(number, line=line)[0].replace(f' [context="{"peer" * number}"]', "")]
@@ -136,6 +140,7 @@ def test_a_known_bug_does_not_hide_a_new_anomaly_of_the_same_run():
     assert [(each.name, each.recognised) for each in found] == [("stale-read", KNOWN), ("G0", None)]
 
 
+@pytest.mark.usefixtures("true_sentences")
 def test_a_summary_begins_with_a_line_for_each_finding_and_the_new_ones_come_first():
     stale = Finding("stale-read", "", "a read is old")
     summary = searched(

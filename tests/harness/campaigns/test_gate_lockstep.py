@@ -14,6 +14,7 @@ from quorumquake.harness.campaigns import compare, gate
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.comparison import ComparedRun, Side
 from quorumquake.harness.outcomes.trial import RunOutcome
@@ -30,9 +31,14 @@ seeds = "4-5"
 cluster = "docker"
 """
 SIGNATURE = "change in KvGet ttl"
-CRASH = '{} crashed at 1.0 s (exit code 1). [FATAL] ["no lock"]'
 
 pytestmark = pytest.mark.usefixtures("assumed_engine")
+
+
+def crashes(*nodes):
+    """Return the fields of a search in which these servers had the same panic."""
+    facts = [Facts.of_crash(node, '[FATAL] ["no lock"]') for node in nodes]
+    return {"crashes": [f"{node} crashed" for node in nodes], "crash_facts": facts}
 
 
 @pytest.fixture(autouse=True)
@@ -184,9 +190,9 @@ def test_compare_lists_a_change_with_a_link_to_its_table(monkeypatch, run_gate, 
         ({"violations": [BROKEN]}, "", "B", True),
         ({"violations": [BROKEN], "in_both": True}, "", "A and B", False),
         ({"violations": [BROKEN_BY_OTHER]}, "", "A", False),
-        ({"crashes": [CRASH.format("kv1")]}, "", "B", True),
-        ({"crashes": [CRASH.format("kv1 of --against")]}, "", "A", False),
-        ({"crashes": [CRASH.format("kv1"), CRASH.format("kv1 of --against")]}, "", "A and B", False),
+        (crashes("kv1"), "", "B", True),
+        (crashes("kv1 of --against"), "", "A", False),
+        (crashes("kv1", "kv1 of --against"), "", "A and B", False),
     ],
 )
 def test_b_is_worse_only_for_its_own_faults(monkeypatch, run_gate, call, *, search, table, broken_by, is_worse):
@@ -198,7 +204,7 @@ def test_b_is_worse_only_for_its_own_faults(monkeypatch, run_gate, call, *, sear
 
 
 def test_b_does_not_pass_because_a_crashed_at_once(monkeypatch, run_gate, call):
-    made_up_searches(monkeypatch, crashes=[CRASH.format("kv1 of --against")], judged=2)
+    made_up_searches(monkeypatch, judged=2, **crashes("kv1 of --against"))
     run_gate()
     assert compared(call)[0] == ExitCode.UNKNOWN
 

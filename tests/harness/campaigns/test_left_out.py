@@ -20,6 +20,7 @@ from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.steps import KINDS
@@ -188,8 +189,8 @@ def test_the_list_of_a_search_names_the_bug_that_a_new_finding_resembles(tmp_pat
 
 @pytest.mark.parametrize(("version", "name"), [("8.5.4", "read-index-panic"), ("8.1.1", None)])
 def test_a_crash_beside_programs_resembles_a_bug_of_that_release(version, name):
-    crash = 'kv1 crashed (exit code 1): [FATAL] ["assertion failed: read.read_index.is_some()"]'
-    result = FuzzResult("docker", 1, "", "ignore", [], versions=[version], crashes=[crash])
+    facts = Facts.of_crash("kv1", '[FATAL] ["assertion failed: read.read_index.is_some()"]')
+    result = FuzzResult("docker", 1, "", "ignore", [], versions=[version], crashes=["kv1 crashed"], crash_facts=[facts])
     (listed,) = result.listed()
     assert (listed.finding.recognised and listed.finding.recognised.id, listed.status) == (name, "new")
 

@@ -11,6 +11,7 @@ from quorumquake.harness.campaigns.real_shrink import command
 from quorumquake.harness.check.findings import sort_of
 from quorumquake.harness.cli import commands, guarded, invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.run.clusters import without_engine
 from tests.support.broken_rules import FORGOTTEN, broken, rules_with
@@ -49,7 +50,15 @@ def shrink(failed, tmp_path, monkeypatch, capsys):
 
 @pytest.mark.long
 def test_only_fresh_runs_with_the_same_finding_count_and_ctrl_c_keeps_the_best(shrink, failed, tmp_path):
-    crash = Verdict("servers", False, [Anomaly("server-crash", [], "server-crash: the server kv1 crashed: oops")])
+    crash = Verdict(
+        "servers",
+        False,
+        [
+            Anomaly(
+                "server-crash", [], "server-crash: the server kv1 crashed: oops", facts=Facts.of_crash("kv1", "oops")
+            )
+        ],
+    )
     crashed = replace(failed, results=Results(valid=False, verdicts=[crash]))
     outcomes = [failed, failed, EnvironmentFailure("no start"), crashed, failed, replace(failed, got_signal=True)]
     code, printed, specs = shrink(outcomes)
@@ -119,7 +128,7 @@ def test_a_search_is_refused_with_the_next_step(tmp_path, target):
 
 def test_wrong_data_is_one_sort_of_finding_and_each_panic_another():
     def sorts(*findings):
-        return len({sort_of(Anomaly(name, [], f"{name}: crashed (exit code 1): {text}")) for name, text in findings})
+        return len({sort_of(Anomaly(name, [], "", facts=Facts.of_crash("kv1", text))) for name, text in findings})
 
     assert sorts(("stale-read", "a"), ("lost-update", "b"), ("wrong-total", "c")) == 1
     assert sorts(("stale-read", ""), ("protocol-breach", ""), ("slow-recovery", "")) == 3

@@ -35,6 +35,7 @@ from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.steps import Program, Step, StepOutcome, Trace
@@ -193,8 +194,8 @@ def test_the_usual_overhead_becomes_a_fifth_and_no_round_makes_up_for_earlier_on
 
 def crash(region, line):
     log = f'[2027/01/05 09:00:0{region}] [FATAL] [lib.rs:480] ["[region {region}] no peer"] [backtrace="x"]'
-    text = f"the server kv{region} crashed at {region} s (exit code 1): {log} [location=src/peer.rs:{line}]"
-    return Anomaly("server-crash", [], text)
+    facts = Facts.of_crash(f"kv{region}", f"{log} [location=src/peer.rs:{line}]")
+    return Anomaly("server-crash", [], f"the server {facts.node} crashed at {region} s: {facts.message}", facts=facts)
 
 
 def test_crashes_are_grouped_by_their_place_and_other_anomalies_by_the_leading_one(tmp_path):

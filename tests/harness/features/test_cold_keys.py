@@ -175,7 +175,7 @@ def test_a_read_of_the_lone_key_must_see_what_had_committed_at_its_timestamp(ts,
     step(1, "one-phase-put", ts=5, commit_ts=10)
     step(2, "one-phase-put")  # its outcome is unknown
     step(3, "one-phase-put", ts=25, commit_ts=30)
-    assert [ops[0] for _, ops, _ in step(4, "safe-ts-get", ts=ts, version=version)] == missed
+    assert [ops[0] for _, ops, *_ in step(4, "safe-ts-get", ts=ts, version=version)] == missed
 
 
 @pytest.mark.long

@@ -3,12 +3,14 @@
 import asyncio
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from quorumquake.cluster.tikv.clients.client_go import build, mvcc
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import OK, Op
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
@@ -28,6 +30,8 @@ from quorumquake.workloads.parts.registry import make_workload
 from tests.harness.features.alone import alone
 from tests.support.request_traces import write_trace
 
+pytestmark = pytest.mark.usefixtures("nonsense")
+
 TS = 471474733239763168
 READ = Op(1, 0, 0, OK, "read", {"ts": TS + 1})
 TRANSFER = Op(3, 0, 1, OK, "transfer", {"from": 1, "to": 2}, ext={"start_ts": TS + 2, "commit_ts": TS + 3})
@@ -38,27 +42,28 @@ def workload_of(name):
     return make_workload(name, make_spec(name).workload_options, "id")
 
 
-def case(text, *entries, incident=(), **fields):
-    return AnomalyCase(
-        Anomaly(text.partition(":")[0], [op.index - 1 for op in entries], text, **fields), entries, incident
-    )
+def case(name, *entries, incident=(), epoch=msgspec.UNSET, **facts):
+    anomaly = Anomaly(name, [op.index - 1 for op in entries], "", epoch=epoch, facts=Facts(**facts) or msgspec.UNSET)
+    return AnomalyCase(anomaly, entries, incident)
 
 
 @pytest.mark.parametrize(
     ("workload", "found", "ends"),
     [
-        ("bank", case("stale-read: of account 2", READ, TRANSFER), ["00000002", "00000001"]),
-        ("bank", case("G-single: account 1, account 2", TRANSFER, incident=[2]), ["00000002", "00000001"]),
-        ("bank", case("missing-account: accounts 3, 4 and 99", READ, epoch=2), ["00000003/2/", "00000004/2/"]),
-        ("bank", case("feed-wrong-copy: a read of key 00000006 returned"), ["00000006"]),
-        ("bank", case(f"unresolved-lock: of {TS} on key 'qq/bank/id/00000006'", READ), ["00000006", "primary"]),
-        ("bank", case("wrong-result: returned key 'theirs'"), []),
-        ("bank", case("cold-key-changed: found nothing in cold key 1, and not"), ["cold1"]),
-        ("bank", case("server-crash: kv1 panicked"), []),
-        ("bank", case(f"server-crash: key: {encode_key(b'x001qq/bank/id/00000003').hex().upper()}"), ["00000003"]),
-        ("scans", case("skipped-key: the scan of keys 27 to 59 skipped key 5"), ["05"]),
-        ("idempotent", case("stale-read: read key 'order 2' at", WRITE), ['0/"order 2"', "1/5"]),
-        ("idempotent", case("paid-twice: account 7 got", WRITE), ["1/5", "2/6"]),
+        ("bank", case("stale-read", READ, TRANSFER, keys=(2,)), ["00000002", "00000001"]),
+        ("bank", case("G-single", TRANSFER, incident=[2], keys=(1, 2)), ["00000002", "00000001"]),
+        ("bank", case("missing-account", READ, epoch=2, keys=(3, 4, 99)), ["00000003/2/", "00000004/2/"]),
+        ("bank", case("feed-wrong-copy", stored_keys=("00000006",)), ["00000006"]),
+        ("bank", case("surviving-lock", stored_keys=('"qq/bank/id/00000006"',)), ["00000006"]),
+        ("bank", case("unresolved-lock", READ, transactions=(TS,), message="on 'qq/bank/id/06'"), ["06", "primary"]),
+        ("bank", case("wrong-result", message="returned key 'theirs'"), []),
+        ("bank", case("cold-key-changed", keys=(1,)), ["cold1"]),
+        ("bank", case("server-crash", message="panicked"), []),
+        ("bank", case("server-crash", message=encode_key(b"x001qq/bank/id/00000003").hex().upper()), ["00000003"]),
+        ("scans", case("skipped-key", keys=(5,)), ["05"]),
+        ("idempotent", case("stale-read", WRITE, keys=("order 2",)), ['0/"order 2"', "1/5"]),
+        ("idempotent", case("diverged-records", stored_keys=(r'"qq/idempotent/id/0/\"a\""',)), ['0/"a"']),
+        ("idempotent", case("of-a-user", WRITE), ["1/5", "2/6"]),
     ],
 )
 def test_the_keys_of_an_anomaly(workload, found, ends, tmp_path):
@@ -70,7 +75,7 @@ def test_the_keys_of_an_anomaly(workload, found, ends, tmp_path):
 
 def test_a_wrong_total_has_all_accounts_after_those_that_are_known(tmp_path):
     bank = workload_of("bank")
-    cases = [case("wrong-total: 99", READ, incident=[7]), case("lost-update: account 2", TRANSFER)]
+    cases = [case("wrong-total", READ, incident=[7]), case("lost-update", TRANSFER, keys=(2,))]
     keys = KeyFinder(bank, RequestTrace(RunFolder(tmp_path)), {}).keys_of(cases)
     assert [each.name for each in keys[:4]] == ["7", "2", "1", "0"]
     assert {each.key for each in keys} == set(bank.keys())
@@ -115,7 +120,7 @@ def test_without_an_answer_the_file_has_the_first_keys_and_the_reason(evidence, 
     asyncio.run(feature.after_check(Results(), history))
     assert not folder.records.exists()
 
-    lost = Anomaly("lost", [], "keys " + ", ".join(map(str, range(MOST_KEYS + 3))))
+    lost = Anomaly("lost", [], "", facts=Facts(keys=tuple(range(MOST_KEYS + 3))))
     asyncio.run(feature.after_check(Results(verdicts=[Verdict("set", False, [lost])]), history))
     [capture] = read_captures(folder)
     assert (len(capture.keys), capture.omitted_keys, capture.missing) == (MOST_KEYS, 3, "PD is down")

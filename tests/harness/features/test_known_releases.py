@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.rules import Breach, BrokenRule, RuleResults
 from quorumquake.harness.core.time import SECOND
@@ -24,6 +25,8 @@ from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge_run
 from tests.support.request_traces import write_trace
+
+pytestmark = pytest.mark.usefixtures("nonsense")
 
 NODES = {"kv1": "198.18.0.3:20160", "kv2": "198.18.0.4:20160"}
 END = 120 * SECOND  # of the store that panics
@@ -188,8 +191,9 @@ def amended(folder, results, ops=(), workload="bank", **options):
     return Known(spec, Settings("")).amend(results, case)
 
 
-def verdict_with(name, text, ops=()):
-    verdict = Verdict("any", False, anomalies=[Anomaly(name, list(ops), text)], counts={name: 1}, rest=True)
+def verdict_with(name, message="", ops=()):
+    anomaly = Anomaly(name, list(ops), "", facts=Facts(message=message))
+    verdict = Verdict("any", False, anomalies=[anomaly], counts={name: 1}, rest=True)
     return Results(verdicts=[verdict])
 
 
@@ -208,7 +212,7 @@ def verdict_with(name, text, ops=()):
 def test_an_outdated_answer_is_labelled_but_never_accepted(tmp_path, version, commit, setting, is_like):
     folder = RunFolder(tmp_path)
     describe(folder, version, settings={"tikv": [f"storage.enable-async-apply-prewrite = {setting}"]})
-    found = verdict_with("outdated-answer", "a get of key 1 at the highest timestamp returned 3, although ...")
+    found = verdict_with("outdated-answer")
     (anomaly,) = amended(folder, found, workload="weak-reads", commit=commit).anomalies()
     sentence = anomaly.recognised.sentence if anomaly.recognised else ""
     assert all(words in sentence for words in ("resembles", "18117", "v7.5.6 and v8.5.2")) == is_like

@@ -30,6 +30,8 @@ from tests.harness.features.epochs.runs import Run
 from tests.workloads import saboteurs
 from tests.workloads.test_saboteurs import OPTIONS, SHORT, SIMULATED
 
+pytestmark = pytest.mark.usefixtures("nonsense")
+
 LIBRARY = LibraryFacts("some-client", "1.0", can=("optimistic", "two-phase"), has_relay=True)
 STUCK = Mistake("unresolved-lock", "async", "the library failed at a lock")
 DROPPED = {"rule": "write", "key": "a", "asked": ["1"], "guard": "", "sent_as": "", "sent": None, "is_committed": True}
@@ -170,6 +172,7 @@ def test_mistakes_are_grouped_and_show_the_last_lines(clumsy):
     assert CRASH.lines[0] in text_of(results, clumsy[1])
 
 
+@pytest.mark.usefixtures("true_sentences")
 def test_mistakes_can_be_ignored_or_known(clumsy):
     assert judged(*clumsy, client_anomalies="ignore").valid is True
     known = [KnownAnomaly(each.name, each.kind, "link", "2999-01-01") for each in (STUCK, CRASH)]

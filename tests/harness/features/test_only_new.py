@@ -35,6 +35,8 @@ from quorumquake.workloads.parts.registry import make_workload
 from tests.checkers.run.test_disk_exits import DEFECT, MANIFEST, ended, failing, panic
 from tests.support.forked import quorumquake
 
+pytestmark = pytest.mark.usefixtures("nonsense")
+
 PD_BUG = "pd-manifest-lost"
 LOST_MANIFEST = failing(MANIFEST, node="pd2")
 SAID = {"client_said": {"library": "client-go 2.0.8", "error": "[198.18.0.3:20160](1) context deadline exceeded"}}
@@ -137,6 +139,7 @@ def test_of_the_exits_only_the_empty_manifest_after_a_power_loss_is_accepted(fau
     assert (results.exit_code == ExitCode.ANOMALY) == bool(expected[1])
 
 
+@pytest.mark.usefixtures("true_sentences")
 def test_it_combines_with_a_file_also_over_epochs():
     entry = KnownAnomaly("server-crash", "applied index", "a report", "2099-01-01")
     crash, both = (

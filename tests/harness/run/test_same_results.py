@@ -18,12 +18,12 @@ until = 2999-01-01
 """
 BUG = {"bug": "skip-write-conflict"}
 RUNS = {
-    "valid": ({"nemesis": "kill"}, "a186d42dbae28460"),
-    "invalid": (BUG, "c178ccfca2f442c6"),
-    "known": ({**BUG, "known": "known.toml"}, "6ceaaba87d3b6205"),
-    "deep": ({"deep": True, "nemesis": "none"}, "e389799622c507be"),
-    "long": ({"epoch_size": 100, "nemesis": "kill"}, "1ada3a1558f6bc1d"),
-    "long and known": ({**BUG, "epoch_size": 100, "known": "known.toml"}, "1e0c6143d08401df"),
+    "valid": ({"nemesis": "kill"}, "5511490aa459fbd7"),
+    "invalid": (BUG, "43ecbe4f309b6fc5"),
+    "known": ({**BUG, "known": "known.toml"}, "41fa70dac6ffed80"),
+    "deep": ({"deep": True, "nemesis": "none"}, "5b634c241efe28dd"),
+    "long": ({"epoch_size": 100, "nemesis": "kill"}, "92f2fc0fe8f26a96"),
+    "long and known": ({**BUG, "epoch_size": 100, "known": "known.toml"}, "3d1b0e3a219d5f13"),
 }
 
 

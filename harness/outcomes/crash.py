@@ -1,0 +1,33 @@
+"""The crash of a server beside the programs of ``fuzz``."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from quorumquake.harness.core.facts import Facts
+from quorumquake.harness.core.known import quoted_line
+from quorumquake.harness.core.panics import panic_signature
+from quorumquake.harness.history.server_exits import ServerExit
+
+
+class Crash(NamedTuple):
+    """A server that crashed beside programs."""
+
+    sentence: str
+    facts: Facts
+
+    @staticmethod
+    def of(ended: ServerExit) -> Crash:
+        """Return the crash with a sentence on the server's exit, followed by the cause from its log."""
+        facts = Facts.of_crash(ended.node, " ".join(ended.evidence))
+        return Crash(" ".join(filter(None, (f"{ended.describe()}.", facts.message))), facts)
+
+    @property
+    def signature(self) -> str:
+        """What two crashes share if they have the same panic."""
+        return panic_signature(self.facts.message)
+
+
+def as_in_a_run(crash: str) -> str:
+    """Return a sentence of ``fuzz`` on a crash in the words of a run, so that one entry of ``--known`` fits both."""
+    return "(exit code 1): " + quoted_line(crash).replace(" [location=", " [backtrace=] [location=")
