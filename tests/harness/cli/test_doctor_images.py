@@ -112,3 +112,10 @@ def test_a_remote_engine_neither_builds_nor_pulls_the_missing_helper_image(exami
 def test_it_counts_the_known_bugs_of_the_release_without_its_images(local_engine, examine, words, start):
     state, text = examine(*words)["known bugs"]
     assert (state, text.startswith(start), "serious" in text, text.endswith("v8.5.8")) == ("ok", True, True, True)
+
+
+@pytest.mark.usefixtures("local_engine")
+def test_only_the_known_bugs_are_a_note(capsys):
+    invoke(["doctor"])
+    (note,) = (line for line in capsys.readouterr().out.splitlines() if line.startswith("note"))
+    assert "known bugs" in note
