@@ -47,7 +47,7 @@ def test_every_public_name_of_a_release_has_its_attributes(release):
         assert set(attributes) <= have, name
 
 
-@pytest.mark.parametrize("release", ["fc6b3d7", "c967d5a", "dea329fd", "61a251f0"])  # older lists have no arguments
+@pytest.mark.parametrize("release", sorted({*RELEASES} - {"5c397c9", "a653719"}))  # their lists have no arguments
 def test_every_public_name_takes_the_arguments_of_the_release(release, today):
     for name, before in json.loads((HERE / "names" / f"{release}.json").read_text())["arguments"].items():
         now = today["arguments"][name]
