@@ -92,7 +92,9 @@ _REFERENCE: Final = re.compile(r'(\sid="|href="#|url\(#)')
 _UNPRINTABLE: Final = re.compile(r"[^\x20-\x7e]")
 
 
-def figure_of(name: str, title: str, heights: Sequence[float], draw: Callable[..., None]) -> Markup:
+def figure_of(
+    name: str, title: str, heights: Sequence[float], draw: Callable[..., None], width: float = _WIDTH
+) -> Markup:
     """Return a figure as an ``svg`` element that scales with its place. ``name`` must be unique on the page.
 
     ``title`` is for those who cannot see it. ``draw`` takes the axes from the top; ``heights`` are theirs, in inches.
@@ -107,7 +109,7 @@ def figure_of(name: str, title: str, heights: Sequence[float], draw: Callable[..
     # Ignores the user's matplotlibrc. The backend is global and stays as it is.
     style: Any = {key: value for key, value in mpl.rcParamsDefault.items() if key != "backend"} | _STYLE
     with mpl.rc_context(style):
-        figure = Figure(figsize=(_WIDTH, total), dpi=100)
+        figure = Figure(figsize=(width, total), dpi=100)
         top = total - _TOP
         axes = []
         for height in heights:

@@ -1,20 +1,137 @@
-"""Two drills side by side."""
+"""Two drills side by side, as text for a terminal and as a page."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Final, NamedTuple
 
+from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.history.run_folder import write_whole
-from quorumquake.harness.outcomes.drill import DrillComparison
+from quorumquake.harness.outcomes.drill import COLUMNS, ComparedFailure, DrillComparison, DrillSide, Summary
+from quorumquake.reports.drill.figures import figure_text, median_text, range_text
+from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, aligned
+from quorumquake.reports.drill.lines import title_of
+from quorumquake.reports.drill.table import HEADS
+from quorumquake.reports.first_screen import fit
+from quorumquake.reports.html import render_page
+from quorumquake.reports.text_page import Page
+
+_ALL_FIGURES: Final = 2  # with more failures than this, the terminal leaves out some figures
+_SETTINGS: Final = 6  # on the terminal
+_NAME: Final = 20  # characters
+_STYLES: Final = {"worse": "red", "better": "green"}
+_NOT_SET: Final = "not set"
+
+
+class _Compared(NamedTuple):
+    """One figure of both drills in words. ``a`` and ``b`` are the median and the range."""
+
+    column: str
+    a: tuple[str, str]
+    b: tuple[str, str]
+    judgement: str
+    test: str
+
+
+def _figures(row: ComparedFailure) -> list[_Compared]:
+    return [
+        _Compared(
+            column,
+            _words(column, each.a),
+            _words(column, each.b),
+            f"needs {each.repeats_needed or 'more'} repeats" if each.judgement == "more-repeats" else each.judgement,
+            each.test,
+        )
+        for column, each in row.columns.items()
+        if column in COLUMNS
+    ]
+
+
+def _words(column: str, summary: Summary | None) -> tuple[str, str]:
+    if summary and column == "lost" and summary.highest.least:  # a median would hide a rare loss
+        return f"up to {figure_text(column, summary.highest)}", ""
+    return median_text(column, summary), range_text(column, summary)
 
 
 def comparison_text(comparison: DrillComparison, page: Path | None = None) -> str:
-    """Return the comparison in 80 columns. ``page`` is where the page was written."""
-    del page
-    return comparison.headline
+    """Return the comparison in 80 columns, without a final line feed. ``page`` is where the page was written."""
+    text = Page()
+    add_headline(text, comparison.headline, comparison.code)
+    text.blank()
+    for name, side in (("A", comparison.a), ("B", comparison.b)):
+        add_entry(text, name, f"{side.path}: {_runs(side)}")
+    for number, each in enumerate(comparison.settings[:_SETTINGS]):
+        add_entry(text, "" if number else "changed", f"{each.name}: {each.a or _NOT_SET} to {each.b or _NOT_SET}")
+    if more := comparison.settings[_SETTINGS:]:
+        add_entry(text, "", f"and {count(len(more), 'more setting')}")
+    text.blank()
+    _add_table(text, comparison.rows)
+    for row in comparison.rows:
+        if not row.columns:
+            add_entry(text, "unknown", f"{row.failure}: {row.why}", 2)
+    for note in comparison.notes:
+        add_entry(text, "note", note)
+    add_entry(text, "test", comparison.method[0] if comparison.method else "", 5)
+    if page:
+        text.verbatim("page", str(page))
+    return text.text().rstrip("\n")
+
+
+def _add_table(text: Page, rows: Sequence[ComparedFailure]) -> None:
+    """Add the figures. Of many failures, add only ``down``, a loss, and what is worse or better."""
+    compared = [row for row in rows if row.columns]
+    if not compared:
+        return
+    is_short = len(compared) > _ALL_FIGURES
+    cells: list[Sequence[str]] = [("failure", "figure", "A", "range", "B", "range", "B is")]
+    for row in compared:
+        shown = [each for each in _figures(row) if not is_short or _matters(each)]
+        for number, each in enumerate(shown):
+            name = "" if number else printable(row.failure, _NAME)
+            cells.append((name, each.column, *each.a, *each.b, each.judgement.replace(" repeats", " runs")))
+    if not any(row[3] or row[5] for row in cells[1:]):
+        cells = [(*row[:3], row[4], row[6]) for row in cells]
+    left = (0, 1, len(cells[0]) - 1)
+    for line, row in zip(aligned(cells, left), cells, strict=True):
+        text.line(line, "dim" if row is cells[0] else _STYLES.get(row[-1], ""))
+    if is_short:
+        for line in fit("The other figures are neither worse nor better; --page FILE has them all.", WIDTH, 2):
+            text.line(line, "dim")
+    text.blank()
+
+
+def _matters(figure: _Compared) -> bool:
+    is_loss = figure.column == "lost" and (figure.a[0], figure.b[0]) != ("0", "0")
+    return is_loss or figure.column == "down" or figure.judgement in _STYLES
+
+
+def _runs(side: DrillSide) -> str:
+    return f"{count(side.repeats, 'run')} on {side.tested}"
 
 
 def write_comparison_page(comparison: DrillComparison, path: Path) -> None:
-    """Write the page."""
-    del comparison
-    write_whole(path, b"<!doctype html>")
+    """Write the comparison as a page with all its figures.
+
+    Raises:
+        EnvironmentFailure: it cannot be written.
+    """
+    a, b = comparison.a, comparison.b
+    facts = [
+        ("drill", a.path, b.path),
+        ("runs", _runs(a), _runs(b)),
+        ("verdict", a.headline, b.headline),
+        *((name, a.facts.get(name, "not recorded"), b.facts.get(name, "not recorded")) for name in a.facts | b.facts),
+    ]
+    page = render_page(
+        "drill_comparison",
+        comparison.headline,
+        comparison.code,
+        subject="comparison of two drills",
+        comparison=comparison,
+        facts=facts,
+        settings=[(each.name, each.a or _NOT_SET, each.b or _NOT_SET) for each in comparison.settings],
+        rows=[(title_of(row.failure), row.why, _figures(row)) for row in comparison.rows],
+        heads=HEADS,
+    )
+    write_whole(path, page.encode())

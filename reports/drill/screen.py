@@ -1,10 +1,121 @@
-"""The table of a drill on the terminal."""
+"""The table of a drill on the terminal: about one screen of 80 columns."""
 
 from __future__ import annotations
 
-from quorumquake.harness.outcomes.drill import DrillResult
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from quorumquake.harness.core.text import count, listed, printable
+from quorumquake.harness.outcomes.drill import COLUMNS, DrillResult
+from quorumquake.reports.drill.gist import loss_sentence, outage_sentence
+from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, aligned
+from quorumquake.reports.drill.lines import (
+    NO_FAILOVER,
+    NOT_RUN,
+    Cell,
+    Line,
+    general_remarks,
+    lines_of,
+    load_words,
+    remarks_of,
+)
+from quorumquake.reports.first_screen import fit
+from quorumquake.reports.text_page import Page
+
+SIMULATION: Final = "These seconds are those of a simulation, and say nothing about a real TiKV."
+_HEADS: Final = (
+    ("", "", "in", "writes", "reads", "", "slow", "whole"),
+    ("failure", "lost", "doubt", "down", "down", "failed", "(p99)", "again"),
+)
+_REMARKS: Final = 4  # the page has all
+_NAME: Final = 20  # characters
 
 
 def drill_screen(result: DrillResult) -> str:
-    """Return the table in 80 columns, without a final line feed."""
-    return result.headline
+    """Return the verdict, the table and whatever qualifies it, without a final line feed."""
+    lines = lines_of(result.repeats, result.rows)
+    page = Page()
+    add_headline(page, result.headline, result.code)
+    for text in fit(f"{loss_sentence(result.repeats)} {outage_sentence(lines)}", WIDTH, 4):
+        page.line(text)
+    if result.is_simulated:
+        page.line(SIMULATION, "yellow")
+    page.blank()
+    if lines:
+        _add_table(page, lines)
+        for text in fit(" ".join(_legend(lines, len(result.repeats))), WIDTH, 5):
+            page.line(text, "dim")
+        page.blank()
+    _add_verdicts(page, result)
+    _add_remarks(page, result, lines)
+    add_entry(page, "tested", "; ".join(filter(None, (result.tested, load_words(result.repeats).get("load")))))
+    page.verbatim("page", result.page)
+    return page.text().rstrip("\n")
+
+
+def _add_table(page: Page, lines: Sequence[Line]) -> None:
+    names = [printable(line.name, _NAME) + ("*" if line.remarks else "") for line in lines]
+    rows: list[Sequence[str]] = list(_HEADS)
+    for name, line in zip(names, lines, strict=True):
+        cells = list(line.cells.values()) or [Cell()] * (len(_HEADS[0]) - 1)
+        rows.append([name, *(f"{cell.text} ({cell.part})" if cell.part else cell.text for cell in cells)])
+        rows.append(["", *(cell.spread for cell in cells)])
+    texts = aligned(rows)
+    for text in texts[:2]:
+        page.line(text, "dim")
+    margin = max(map(len, names)) + 2
+    before = ""
+    for line, figures, ranges in zip(lines, texts[2::2], texts[3::2], strict=True):
+        reason = _reason(line)
+        words = fit(f"{line.state}: as above" if reason == before else reason, WIDTH - margin, 2) if reason else []
+        before = reason
+        if line.cells:
+            page.line(figures, "red" if line.cells["lost"].tone == "bad" else "")
+        if ranges:
+            page.line(ranges, "dim")
+        for number, text in enumerate(words):
+            start = "" if number or line.cells else figures
+            page.line(start.ljust(margin) + text, "dim" if line.state == NOT_RUN else "yellow")
+
+
+def _reason(line: Line) -> str:
+    """Say why a line lacks figures, in all runs or in some."""
+    if line.state:
+        return line.why if line.cells else f"{line.state}: {line.why}"
+    lacking = [COLUMNS[name].title for name, cell in line.cells.items() if cell.is_partial]
+    return f"unknown in some runs: {listed(lacking)}" if lacking else ""
+
+
+def _legend(lines: Sequence[Line], runs: int) -> Iterator[str]:
+    """Explain the signs that the table has."""
+    if runs > 1:
+        yield f"Medians of {runs} runs, with ranges below; lost is their sum."
+    for column, words in (("lost", "Lost: payments (money)."), ("in-doubt", "In doubt: payments (committed).")):
+        if any(line.cells[column].part for line in lines if line.cells):
+            yield words
+    downs = [down for line in lines for row in line.rows for down in (row.down, row.reads_down) if down]
+    if any(down.state in NO_FAILOVER for down in downs):
+        yield f"{'> or +' if runs > 1 else '>'} under down: not back while the fault lasted."
+
+
+def _add_verdicts(page: Page, result: DrillResult) -> None:
+    """Add the first run that is not valid, and the limits."""
+    if bad := [each for each in result.repeats if each.verdict != "valid"]:
+        worst = next((each for each in bad if each.verdict == "anomaly"), bad[0])
+        seed = f"seed {worst.seed}: " if result.repeats[1:] else ""
+        add_entry(page, worst.verdict, seed + (worst.summary or worst.headline), 4)
+    for limit in result.limits:
+        if limit.verdict != "holds":
+            add_entry(page, "limit", f"{limit.text} is {limit.verdict}: {limit.why}")
+    if held := [limit.text for limit in result.limits if limit.verdict == "holds"]:
+        add_entry(page, "limits", f"{listed(held)} {'hold' if held[1:] else 'holds'}")
+
+
+def _add_remarks(page: Page, result: DrillResult, lines: Sequence[Line]) -> None:
+    remarks = [("note", text) for text in general_remarks(result.repeats, result.notes)]
+    for text, names in remarks_of(lines).items():
+        remarks.append(("* note", f"{listed(names) if len(names) < 4 else count(len(names), 'failure')}: {text}"))
+    for name, text in remarks[:_REMARKS]:
+        add_entry(page, name, text)
+    if remarks[_REMARKS:]:
+        add_entry(page, "", f"The page has {count(len(remarks) - _REMARKS, 'more note')}.")

@@ -2,11 +2,34 @@
 
 from __future__ import annotations
 
+from typing import Final
+
+from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.verdict import Results, code_of
+from quorumquake.harness.outcomes.drill import Repeat
+from quorumquake.harness.outcomes.drill_summary import summarise
+from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
+from quorumquake.reports.drill.table import shown_table
+
+_TEMPLATE: Final = """
+{% import "drill_parts.html.j2" as drill %}
+<style>{% include "drill.css" %}</style>
+{% for remark in remarks %}<div class="note"><b>Note.</b> {{ remark }}</div>{% endfor %}
+{{ drill.table(table) }}
+<h3>What the columns mean</h3>
+{{ drill.meanings(table) }}
+{{ drill.appendix(table) }}
+"""
 
 
 def drill_sections(results: Results) -> list[Section]:
     """Return the section, if the run was a drill."""
-    del results
-    return []
+    table = table_of(results)
+    if table is None:
+        return []
+    repeats = [Repeat(0, "", code_of(results.valid), "", "", table=table)]
+    shown = shown_table(repeats, summarise(repeats))
+    gist = f"{loss_sentence(repeats)} {outage_sentence(shown.lines)} {coverage_sentence(shown.lines)}".rstrip()
+    values = {"table": shown, "remarks": table.remarks}
+    return [Section("drill", "What each failure has cost", gist, _TEMPLATE, values, "after anomalies", is_open=True)]

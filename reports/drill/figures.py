@@ -1,0 +1,104 @@
+"""The figures of a drill as text. No figure has more digits than its bounds support, and only 0 is shown as 0."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from quorumquake.harness.outcomes.drill import COLUMNS, Figure, Summary
+
+UNKNOWN: Final = "unknown"
+NO_OUTAGE: Final = "none"
+_UNSEEN_S: Final = 1.0  # if a longer outage could have gone unseen, the table shows that bound instead of "none"
+
+
+def seconds(least: float, most: float | None) -> str:
+    """Format a time from its bounds: ``11.3 s``, ``11 s``, ``11 ±3 s``, ``< 0.5 s`` or, without ``most``, ``> 60 s``.
+
+    Both bounds lie within one unit of the last digit, or within the stated distance.
+    """
+    if most is None:
+        return f"> {_down(least, _digits(least))} s"
+    middle = (least + most) / 2
+    if least > 0:
+        for digits in (1, 0):
+            shown = round(middle, digits)
+            if shown and round(max(shown - least, most - shown), 6) <= 10**-digits:
+                return f"{shown:.{digits}f} s"
+    if least < 1:
+        return f"< {_up(max(most, 0.1), _digits(most))} s"
+    return f"{round(middle)} \N{PLUS-MINUS SIGN}{_up(max(round(middle) - least, most - round(middle)), 0)} s"
+
+
+def bounds(least: float, most: float | None) -> str:
+    """Say what the record proves of a time: ``between 11.2 and 11.7 s``."""
+    if most is None:
+        return f"at least {_down(least, 1)} s"
+    low, high = _down(least, 2 if most - least < 0.1 else 1), _up(most, 2 if most - least < 0.1 else 1)
+    if low == high:
+        return f"{high} s"
+    return f"between {low} and {high} s" if float(low) else f"at most {high} s"
+
+
+def _digits(value: float) -> int:
+    return 1 if value < 10 else 0
+
+
+def _down(value: float, digits: int) -> str:
+    return f"{math.floor(round(value * 10**digits, 6)) / 10**digits:.{digits}f}"
+
+
+def _up(value: float, digits: int) -> str:
+    return f"{math.ceil(round(value * 10**digits, 6)) / 10**digits:.{digits}f}"
+
+
+def latency(value: float) -> str:
+    """Format seconds with two significant digits, or in whole units if there are more: ``8.4 ms``, ``1.2 s``."""
+    amount, unit = (value * 1000, "ms") if value < 0.9995 else (value, "s")
+    return f"{amount:.{1 if amount < 9.95 else 0}f} {unit}"
+
+
+def share(value: float) -> str:
+    """Format a share in per cent. Only none is ``0 %``, and only all is ``100 %``."""
+    if 0 < value < 0.001:
+        return "< 0.1 %"
+    if 0.99 < value < 1:
+        return "> 99 %"
+    return f"{value * 100:.{1 if 0 < value < 0.0995 else 0}f} %"
+
+
+def figure_text(column: str, figure: Figure) -> str:
+    """Format a figure of a column of ``COLUMNS``."""
+    unit = COLUMNS[column].unit
+    if unit == "transfers":
+        return f"{figure.least:,.1f}".removesuffix(".0")  # a median can be a half
+    if unit == "share":
+        return share(figure.least)
+    return latency(figure.least) if column == "slow" else seconds(figure.least, figure.most)
+
+
+def median_text(column: str, summary: Summary | None) -> str:
+    """Format the median of a column."""
+    if summary is None:
+        return UNKNOWN
+    if set(summary.states) == {"none"} and summary.highest.upper <= _UNSEEN_S:
+        return NO_OUTAGE
+    return figure_text(column, summary.median)
+
+
+def range_text(column: str, summary: Summary | None) -> str:
+    """Format the range of a column, such as ``10-14 s`` or ``10-60+ s``; empty if it says no more than the median."""
+    if summary is None or median_text(column, summary) == NO_OUTAGE:
+        return ""
+    low, high = figure_text(column, summary.lowest), figure_text(column, summary.highest)
+    if low == high:
+        return ""
+    if COLUMNS[column].unit == "seconds" and column != "slow":
+        least, most = summary.lowest.least, summary.highest.most
+        if most is None:
+            return f"{_down(least, 0)}-{_down(summary.highest.least, 0)}+ s"
+        return f"{_down(least, _digits(most))}-{_up(most, _digits(most))} s"
+    unit = high.lstrip("<> 0123456789.,")
+    if unit == "s" and low.endswith("ms"):
+        low = f"{summary.lowest.least:.1g}"
+    return f"{low.removesuffix(unit).replace(' ', '')}-{high.replace('< ', '<').replace('> ', '>')}"

@@ -1,0 +1,70 @@
+"""The result of a drill in plain sentences: whether money was lost, the longest outage, and what is missing."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from quorumquake.harness.core.drill_table import Down
+from quorumquake.harness.core.text import count, lower_first
+from quorumquake.harness.outcomes.drill import Repeat
+from quorumquake.reports.drill.figures import UNKNOWN, seconds
+from quorumquake.reports.drill.lines import NO_FAILOVER, NOT_RUN, Line
+
+
+def loss_sentence(repeats: Sequence[Repeat]) -> str:
+    """Say whether acknowledged payments were lost. Only a complete audit of every run proves that none was."""
+    audits = [each.table.lost for each in repeats if each.table and each.table.lost]
+    number, money = sum(each.count for each in audits), sum(each.money for each in audits)
+    is_complete = bool(repeats) and len(audits) == len(repeats)
+    if number:
+        payments = f"{'' if is_complete else 'at least '}{count(number, 'acknowledged payment')}"
+        return f"Money was lost: {payments}, worth {money:,}."
+    if is_complete:
+        return "No acknowledged payment was lost."
+    lacking = f" of {len(repeats) - len(audits)} of {len(repeats)} runs" if audits else ""
+    return f"It is unknown whether money was lost: the final audit{lacking} is incomplete."
+
+
+def outage_sentence(lines: Sequence[Line]) -> str:
+    """Name the longest outage of writes in any run. One that only the repair ended is longer than any failover."""
+    downs = [(row.down, line) for line in lines for row in line.rows if row.state == "measured" and row.down]
+    if not downs:
+        return "No outage was measured."
+    outages = [(down, line) for down, line in downs if down.state != "none"]
+    if not outages:
+        unseen = seconds(0, max(down.seconds.most for down, _ in downs)).removeprefix("< ")
+        return f"No measured failure stopped writes for more than {unseen}."
+    down, line = max(outages, key=lambda each: _rank(each[0]))
+    longest = max(outages, key=lambda each: each[0].seconds.least)
+    failure = lower_first(line.title)
+    if down.state == "failover":
+        return f"The longest outage of writes lasted {_length(down)} ({failure})."
+    until = "even after the repair" if down.state == "never" else "until the repair"
+    sentence = f"Writes stayed down {until}, for {_length(down)} ({failure})."
+    if others := {each.name for other, each in outages if other.state in NO_FAILOVER} - {line.name}:
+        sentence += f" {count(len(others), 'more failure')} had no failover."
+    if longest[0].seconds.least > down.seconds.least:
+        sentence += f" The longest outage lasted {_length(longest[0])} ({lower_first(longest[1].title)})."
+    return sentence
+
+
+def _rank(down: Down) -> tuple[bool, bool, float]:
+    return down.state == "never", down.state == "until-repair", down.seconds.least
+
+
+def _length(down: Down) -> str:
+    text = seconds(down.seconds.least, None if down.state in NO_FAILOVER else down.seconds.most)
+    return text.replace(">", "more than").replace("<", "less than")
+
+
+def coverage_sentence(lines: Sequence[Line]) -> str:
+    """Say how many failures were measured; empty if all were."""
+    states = [line.state for line in lines if line.rows]
+    if not any(states):
+        return ""
+    unknown, skipped = states.count(UNKNOWN), states.count(NOT_RUN)
+    rest = [f"{unknown} {'is' if unknown == 1 else 'are'} unknown"] if unknown else []
+    rest += [f"{skipped} did not run"] if skipped else []
+    measured = states.count("")
+    verb = "was" if measured == 1 else "were"
+    return f"{measured} of {count(len(states), 'failure')} {verb} measured; {' and '.join(rest)}."

@@ -1,0 +1,38 @@
+"""Lays out tables and entries in the 80 columns of a terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.reports.first_screen import COLUMNS, fit
+from quorumquake.reports.text_page import MARGIN, Page
+
+WIDTH: Final = COLUMNS
+_GAP: Final = 3
+
+
+def aligned(rows: Sequence[Sequence[str]], left: Sequence[int] = (0,)) -> list[str]:
+    """Return a line for each row. The columns with the numbers in ``left`` are aligned left, and the others right.
+
+    The gaps shrink before the table gets wider than a screen. No cell is ever cut.
+    """
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    gap = " " * max(min((WIDTH - sum(widths)) // (len(widths) - 1), _GAP), 1)
+    return [
+        gap.join(f"{cell:{'<' if at in left else '>'}{widths[at]}}" for at, cell in enumerate(row)).rstrip()
+        for row in rows
+    ]
+
+
+def add_headline(page: Page, headline: str, code: ExitCode) -> None:
+    """Add a verdict with its exit code."""
+    for line in fit(headline, WIDTH, 3, f"(exit code {int(code)})"):
+        page.line(line, page.style_of(code))
+
+
+def add_entry(page: Page, name: str, text: str, most: int = 3) -> None:
+    """Add a name, and at most ``most`` lines of a text beside it."""
+    for number, line in enumerate(fit(text, WIDTH - MARGIN, most)):
+        page.verbatim("" if number else name, line)

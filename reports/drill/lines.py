@@ -1,0 +1,149 @@
+"""The lines of a drill's table in words, which the terminal and the pages share."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final, Literal
+
+from quorumquake.harness.core.drill_table import FAILURES, Row
+from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.outcomes.drill import COLUMNS, FailureSummary, Repeat, Summary
+from quorumquake.harness.outcomes.drill_summary import rows_of, summary_of
+from quorumquake.reports.drill.figures import UNKNOWN, median_text, range_text
+
+BASELINE: Final = "baseline"
+NOT_RUN: Final = "not run"
+# The states of ``Down`` that have no upper bound.
+NO_FAILOVER: Final = {"until-repair": "not while the fault lasted", "never": "not even after the repair"}
+
+
+@dataclass(frozen=True)
+class Cell:
+    """A figure in words.
+
+    Attributes:
+        part: the money of the lost transfers, or how many of those in doubt were committed.
+        spread: the range over the repeats.
+        note: what else a reader must know about this figure.
+        is_partial: some runs measured the failure, but lack this figure.
+    """
+
+    text: str = ""
+    part: str = ""
+    spread: str = ""
+    note: str = ""
+    tone: Literal["", "bad", "unknown"] = ""
+    is_partial: bool = False
+
+
+@dataclass(frozen=True)
+class Line:
+    """A failure, or the baseline.
+
+    Attributes:
+        cells: by the keys of ``COLUMNS``; empty if no repeat has measured the failure.
+        state: ``not run`` or ``unknown``, with ``why``; empty if every repeat has measured the failure.
+        rows: its row in each repeat.
+    """
+
+    name: str
+    title: str
+    cells: dict[str, Cell]
+    state: str = ""
+    why: str = ""
+    rows: list[Row] = field(default_factory=list[Row])
+
+    @property
+    def remarks(self) -> list[str]:
+        """The remarks of all repeats, each once."""
+        return list(dict.fromkeys(remark for row in self.rows for remark in row.remarks))
+
+
+def lines_of(repeats: Sequence[Repeat], failures: Sequence[FailureSummary]) -> list[Line]:
+    """Return the baseline and a line for each failure; nothing without failures."""
+    if not failures:
+        return []
+    return [_baseline(repeats), *(_line(each, rows_of(repeats, each.failure)) for each in failures)]
+
+
+def title_of(failure: str) -> str:
+    """Return the words for a failure."""
+    return FAILURES.get(failure, failure)
+
+
+def _baseline(repeats: Sequence[Repeat]) -> Line:
+    rows = [Row(BASELINE, "measured", service=each.table and each.table.baseline) for each in repeats]
+    cells = {column: _cell(column, summary_of(rows, column), len(rows)) for column in ("failed", "slow")}
+    return Line(BASELINE, "No failure (baseline)", dict.fromkeys(COLUMNS, Cell()) | cells)
+
+
+def _line(failure: FailureSummary, rows: list[Row]) -> Line:
+    state = {"measured": "", "skipped": NOT_RUN, "unknown": UNKNOWN}[failure.state]
+    measured = [row for row in rows if row.state == "measured"]
+    cells: dict[str, Cell] = {}
+    if measured:
+        cells = {column: _cell(column, failure.columns.get(column), len(measured)) for column in COLUMNS}
+        cells["lost"] = _lost(measured)
+        if len(rows) == 1 and (doubt := rows[0].in_doubt) and doubt.count:
+            committed = rows[0].committed
+            cells["in-doubt"] = Cell(f"{doubt.count:,}", f"{committed.count:,}" if committed else UNKNOWN)
+    return Line(failure.failure, title_of(failure.failure), cells, state, failure.why, rows)
+
+
+def _cell(column: str, summary: Summary | None, runs: int) -> Cell:
+    if summary is None:
+        return Cell(UNKNOWN, tone="unknown")
+    notes = [
+        words if runs == 1 else f"{words} in {summary.states[state]} of {runs} runs"
+        for state, words in NO_FAILOVER.items()
+        if summary.states.get(state)
+    ]
+    tone = "bad" if notes else ""
+    if summary.count < runs:
+        notes.append(f"unknown in {runs - summary.count} of {runs} runs")
+    text, spread = median_text(column, summary), range_text(column, summary)
+    return Cell(text, spread=spread, note="; ".join(notes), tone=tone, is_partial=summary.count < runs)
+
+
+def _lost(rows: Sequence[Row]) -> Cell:
+    """Add up the losses of all runs, because a median would hide a rare one. Only all runs together prove a 0."""
+    known, runs = [row.lost for row in rows if row.lost], len(rows)
+    number, money = sum(each.count for each in known), sum(each.money for each in known)
+    note = f"unknown in {runs - len(known)} of {runs} runs" if 0 < len(known) < runs else ""
+    if number:
+        return Cell(f"{number:,}", f"{money:,}", note=note, tone="bad", is_partial=bool(note))
+    return Cell("0") if len(known) == runs else Cell(UNKNOWN, tone="unknown")
+
+
+def remarks_of(lines: Sequence[Line]) -> dict[str, list[str]]:
+    """Return each remark on a row, with the names of the failures that have it."""
+    found: dict[str, list[str]] = {}
+    for line in lines:
+        for remark in line.remarks:
+            found.setdefault(remark, []).append(line.name)
+    return found
+
+
+def general_remarks(repeats: Sequence[Repeat], notes: Sequence[str] = ()) -> list[str]:
+    """Return the sentences that qualify the whole table, each once."""
+    remarks = [remark for each in repeats if each.table for remark in each.table.remarks]
+    return list(dict.fromkeys([*notes, *remarks, *(warning for each in repeats for warning in each.warnings)]))
+
+
+def load_words(repeats: Sequence[Repeat]) -> dict[str, str]:
+    """Describe the ``load`` and the ``regions`` of the runs, as far as they are known."""
+    tables = [each.table for each in repeats if each.table]
+    if not tables:
+        return {}
+    rates = listed([f"{rate:,g}" for rate in sorted({table.payments for table in tables})])
+    accounts = max(table.accounts for table in tables)
+    words = {"load": f"{rates} payments a second" + (f" between {count(accounts, 'account')}" if accounts else "")}
+    if regions := [table.regions for table in tables if table.regions]:
+        total = [table.all_regions for table in tables if table.all_regions]
+        words["regions"] = f"{_span(regions)} with accounts" + (f", of {_span(total)}" if total else "")
+    return words
+
+
+def _span(numbers: Sequence[int]) -> str:
+    return " to ".join(f"{number:,}" for number in sorted({min(numbers), max(numbers)}))

@@ -1,0 +1,61 @@
+"""The plot of one failure: the payments that succeeded, and their latency, second by second."""
+
+from __future__ import annotations
+
+import math
+from itertools import pairwise
+from typing import Any, Final
+
+from markupsafe import Markup
+
+from quorumquake.harness.core.drill_table import Row
+from quorumquake.reports import plots
+
+_WIDTH: Final = 5.4  # inches; it fits a phone, and half a page
+_DECADES: Final = {0.001: "1 ms", 0.01: "10 ms", 0.1: "0.1 s", 1: "1 s", 10: "10 s", 100: "100 s"}
+
+
+def row_plot(name: str, row: Row) -> Markup:
+    """Return an SVG figure of a row that has a curve. ``name`` must be unique on the page."""
+    edges = [*(each.at for each in row.curve), row.curve[-1].at + 1]
+
+    def draw(succeeded: Any, slowest: Any) -> None:
+        _draw_succeeded(succeeded, row, edges)
+        _draw_slowest(slowest, row, edges)
+        for axes in (succeeded, slowest):
+            axes.set_xlim(edges[0], edges[-1])
+            if row.lasted:
+                axes.axvspan(0, row.lasted, color=plots.BAND, alpha=0.2, linewidth=0, zorder=0)
+        succeeded.set_xticks([])
+        slowest.locator_params(axis="x", nbins=7, integer=True)
+        slowest.set_xlabel("seconds since the fault began (shaded: the fault)", fontsize=9.5)
+
+    title = "The payments that succeeded and their latency, for each second around the fault"
+    return plots.figure_of(name, title, [0.9, 0.9], draw, _WIDTH)
+
+
+def _draw_succeeded(axes: Any, row: Row, edges: list[int]) -> None:
+    axes.set_title("payments due in this second that succeeded")
+    shares = [100 * each.ok / each.due if each.due else math.nan for each in row.curve]
+    _draw_steps(axes, edges, shares)
+    axes.set_ylim(-4, 106)
+    axes.set_yticks([0, 50, 100], ["0 %", "50 %", "100 %"])
+
+
+def _draw_slowest(axes: Any, row: Row, edges: list[int]) -> None:
+    """Draw the logarithms on a linear axis, which takes half the time of a logarithmic one."""
+    axes.set_title("the slowest of them")
+    levels = [math.nan if each.slowest is None else math.log10(max(each.slowest, 0.001)) for each in row.curve]
+    known = [level for level in levels if not math.isnan(level)] or [-2.0]
+    low, high = math.floor(min(known)), max(math.ceil(max(known)), 0)
+    _draw_steps(axes, edges, levels)
+    ticks = {round(math.log10(value)): label for value, label in _DECADES.items()}
+    shown = [level for level in ticks if low <= level <= high]
+    axes.set_yticks(shown, [ticks[level] for level in shown])
+    axes.set_ylim(low - 0.1, high + 0.1)
+
+
+def _draw_steps(axes: Any, edges: list[int], values: list[float]) -> None:
+    """Draw each value over its second. A second without one stays empty."""
+    times = [time for pair in pairwise(edges) for time in pair]
+    axes.plot(times, [value for value in values for _ in range(2)], color=plots.OKAY, linewidth=1.4)
