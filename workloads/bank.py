@@ -30,7 +30,7 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.bank_client import BankClient, open_accounts
 from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec, initial_record
-from quorumquake.workloads.parts.base import read_share
+from quorumquake.workloads.parts.base import TxnWorkload, read_share
 from quorumquake.workloads.parts.epochs import InEpochs
 from quorumquake.workloads.parts.hot_account import FEWEST_ACCOUNTS, HOT_NEEDS, HotAccount
 from quorumquake.workloads.parts.modes import PLAIN
@@ -167,9 +167,7 @@ class Bank(InEpochs):
 
     def in_mode(self, f: str, value: dict[str, Any], modes: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
         """Return the operation with its drawn mode in its value: how a transfer locks, or that a read is stale."""
-        if f == "transfer":
-            return f, {**value, "mode": modes.get("locks", PLAIN["locks"])}
-        return f, {**value, "via": "stale"} if modes.get("read_from") == "stale" else value
+        return in_bank_mode(f, value, modes)
 
     def final_generator(self) -> FinalBankReads:
         """Return reads of all accounts by every thread."""
@@ -180,15 +178,7 @@ class Bank(InEpochs):
 
         It checks the fraction ``share`` of them, or all if there are anomalies.
         """
-        committed = acknowledged_transfers(history).tolist()
-        return ReadbackGenerator(history, committed, self._describe_readback, share, anomalies)
-
-    def _describe_readback(self, transfer: Op) -> dict[str, Any] | None:
-        value = transfer.value
-        if value["commit_ts"] < self.oldest_ts():
-            return None
-        accounts = sorted(record[0] for record in value["write"])
-        return {"id": next(self.unique), "of": value["id"], "ts": value["commit_ts"], "accounts": accounts}
+        return transfer_readbacks(self, history, share, anomalies)
 
     def streaming(self) -> StreamingBank:
         """Return a checker that checks the history during the run, in small blocks, to detect an anomaly early."""
@@ -198,6 +188,28 @@ class Bank(InEpochs):
         """Return the checkers. The first one is reported first: a cycle says more than a wrong sum."""
         balance = TotalBalance(self.options["accounts"], self.options["total"])
         return (StrictSerializability(), balance, HalfCommits(), Stats())
+
+
+def in_bank_mode(f: str, value: dict[str, Any], modes: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
+    """Return an operation of a bank with its modes in its value."""
+    if f == "transfer":
+        return f, {**value, "mode": modes.get("locks", PLAIN["locks"])}
+    return f, {**value, "via": "stale"} if modes.get("read_from") == "stale" else value
+
+
+def transfer_readbacks(
+    bank: TxnWorkload, history: History, share: float, anomalies: Sequence[Anomaly]
+) -> ReadbackGenerator:
+    """Return the readbacks of the transfers of a bank; see ``ReadbackGenerator``."""
+
+    def describe(transfer: Op) -> dict[str, Any] | None:
+        value = transfer.value
+        if value["commit_ts"] < bank.oldest_ts():
+            return None
+        accounts = sorted(record[0] for record in value["write"])
+        return {"id": next(bank.unique), "of": value["id"], "ts": value["commit_ts"], "accounts": accounts}
+
+    return ReadbackGenerator(history, acknowledged_transfers(history).tolist(), describe, share, anomalies)
 
 
 class TemporaryAccounts:

@@ -21,7 +21,7 @@ import numpy as np
 
 from quorumquake.checkers.anomalies import rank
 from quorumquake.checkers.arrays import distinct, f_code, rows_of, running_total
-from quorumquake.checkers.bank.columns import CORRUPT, INSUFFICIENT, OPENS, READ, WRITE
+from quorumquake.checkers.bank.columns import CORRUPT, INCOMPLETE, INSUFFICIENT, OPENS, PARTIAL, READ, WRITE
 from quorumquake.checkers.bank.readback import HalfCommit, read_back
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
 from quorumquake.checkers.mentions import mention_key
@@ -71,7 +71,9 @@ class TotalBalance:
         details = {"expected_total": self._total, "reads": len(reads.at), "complete_reads": int(complete.sum())}
         details |= self._check_totals(history, reads, complete, evidence)
 
-        report("missing-account", reads.at[(known < self._accounts) & readable], self._explain_missing)
+        flags = history.fields["flags"][reads.at]
+        lacks_one = np.where(flags & PARTIAL, (flags & INCOMPLETE) != 0, known < self._accounts)
+        report("missing-account", reads.at[lacks_one & readable], self._explain_missing)
         report("unexpected-account", reads.at[reads.count > known + temporary], self._explain_unexpected)
         report("negative-balance", _negative_balances(history), _explain_negative)
         report("corrupt", np.flatnonzero(is_corrupt & (history.type != INVOKE_CODE)), _explain_corrupt)
@@ -120,6 +122,8 @@ class TotalBalance:
 
     def _explain_missing(self, _: Any, done: Any) -> str:
         seen = {record[0] for record in done.get("read", [])}
+        if done.get("accounts") is not None:
+            return f"a read did not return {_listed(set(done['accounts']) - seen)}"
         return f"a read of all accounts did not return {_listed(set(range(self._accounts)) - seen)}"
 
     def _explain_unexpected(self, _: Any, done: Any) -> str:

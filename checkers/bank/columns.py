@@ -24,6 +24,8 @@ PESSIMISTIC: Final = 32  # the transfer locks each account when it reads it, so 
 OPENS: Final = 64  # the transfer opens the account that it pays into
 CLOSES: Final = 128  # the transfer closes the account that it takes from: it empties it and deletes its record
 READ_LATER: Final = 256  # ``ts`` is when the transfer began; it locked and read its accounts at unknown later times
+PARTIAL: Final = 512  # the read asks only for the accounts that it names
+INCOMPLETE: Final = 1024  # such a read has succeeded, but lacks one of them
 
 READ, WRITE = range(2)  # the column ``kind`` of rows
 
@@ -58,6 +60,7 @@ class _BankReadValue(msgspec.Struct):
     id: _Id
     via: Literal["batch_get", "scan", "reverse-scan", "snapshot", "old-snapshot", "stale"] = "batch_get"
     final: bool = False
+    accounts: list[_Natural] | None = None  # None: all
     ts: _Natural | None = None
     read: list[_Record] = []
     corrupt: _Corrupt = []
@@ -120,6 +123,9 @@ def _encode_read(op: Op, value: _BankReadValue) -> tuple[Sequence[int], Sequence
         | (OLD_SNAPSHOT if value.via in ("old-snapshot", "stale") else 0)
         | (CORRUPT if value.corrupt else 0)
     )
+    if value.accounts is not None:
+        is_incomplete = op.type == OK and set(value.accounts).difference(record[0] for record in value.read)
+        flags |= PARTIAL | (INCOMPLETE if is_incomplete else 0)
     ts = ABSENT if value.ts is None else value.ts
     rows = () if op.type == INVOKE else _rows_read(value.read)
     return (value.id, ts, ABSENT, flags, ABSENT, *_NO_TRANSFER), rows

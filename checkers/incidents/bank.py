@@ -42,7 +42,8 @@ def read_bank(history: History, calls: Sequence[RecordedCall]) -> TracedVersions
     for txn, value in made:
         txn.reads = {account: writers[writer] for account, writer in accounts_read(value)}
         if txn.f == "read" and "read" in value and not value.get("corrupt"):
-            txn.absent = frozenset(lasting - txn.reads.keys())
+            asked = lasting if value.get("accounts") is None else lasting.intersection(value["accounts"])
+            txn.absent = frozenset(asked - txn.reads.keys())
             txn.reads = dict.fromkeys(sorted(txn.absent), NOTHING) | txn.reads
     txns = [txn for txn, _ in made]
     _add_missed_openings(history, txns, writers)

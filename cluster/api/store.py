@@ -213,6 +213,19 @@ def reads_at_safe_ts(store: Store) -> TypeGuard[ReadsAtSafeTs]:
     return hasattr(store, "safe_snapshot")
 
 
+class HasDeadlines(Protocol):
+    """A store whose calls can give up in time, and then still say whether a commit may have happened."""
+
+    def give_up_after(self, seconds: float | None) -> None:
+        """Let all calls of this client fail once so many seconds have passed; None ends that. Rollbacks go on."""
+        ...
+
+
+def has_deadlines(store: Store) -> TypeGuard[HasDeadlines]:
+    """Return whether a store has ``give_up_after``."""
+    return hasattr(store, "give_up_after")
+
+
 def waits_for_connections(store: Store) -> bool:
     """Return whether each transaction needs a connection of its own, for which ``begin`` may wait."""
     return getattr(store, "waits_for_connections", False)

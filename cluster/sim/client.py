@@ -13,6 +13,7 @@ from quorumquake.cluster.sim.client_rpc import ClusterConnection
 from quorumquake.cluster.sim.commit import Committer
 from quorumquake.cluster.sim.snapshot import SimSnapshot
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.replaced import replaces
 
 
@@ -42,6 +43,10 @@ class SimStore(SimChangeFeed):
         Return the safe point now in force. Raises UnavailableBeforeCommit and LockTimeout.
         """
         return await collect_garbage(self._connection, safe_point)
+
+    def give_up_after(self, seconds: float | None) -> None:
+        """Let all calls fail once so many seconds have passed; None ends that."""
+        self._connection.deadline = None if seconds is None else self._connection.loop.now() + round(seconds * SECOND)
 
     async def close(self) -> None:
         """Cancel background work. Other clients resolve the locks that remain."""

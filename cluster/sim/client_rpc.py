@@ -281,6 +281,7 @@ class ClusterConnection:
         near: the machines in the zone of the client; empty without zones.
         silent_replicas: servers that did not serve a follower or stale read, each with the time until which the client
             asks others.
+        deadline: when the calls of the current operation give up; None: each one has its own time limit.
     """
 
     def __init__(self, name: str, network: SimNetwork, pd_members: Sequence[str]) -> None:
@@ -294,12 +295,17 @@ class ClusterConnection:
         self.pd = PdClient(self._rpc, pd_members)
         self.cache = RegionCache(self.pd)
         self.silent_replicas: dict[str, int] = {}
+        self.deadline: int | None = None
         self.closed = False
         self._background: dict[asyncio.Task[None], bool] = {}  # by start; whether ``close`` ends them
 
     def budget(self) -> Budget:
         """Return a new time limit and back-off state for one client call, with all its requests and retries."""
-        return Budget(self.loop, self.stream)
+        task = asyncio.current_task(self.loop) if self.deadline is not None else None
+        # As in client-go, the deadline does not bind the background, which releases the locks of a failed transaction.
+        if self.deadline is None or task is None or self._background.get(task):
+            return Budget(self.loop, self.stream)
+        return Budget(self.loop, self.stream, min(CALL_BUDGET_NS, self.deadline - self.loop.now()))
 
     # Requests to TiKV servers. All of them raise UnavailableBeforeCommit when the budget is used up.
 

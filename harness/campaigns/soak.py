@@ -143,6 +143,7 @@ def _searches() -> list[RunSearch]:
     """Return a search, which draws runs, for each workload that the simulated cluster supports."""
     cluster = make_cluster(make_spec("bank"))
     possible = [name for name, workload in WORKLOADS.items() if not why_unsupported(workload, cluster)]
+    possible.remove("payments")  # it would change the run of every number, and has few conflicts
     return [RunSearch(make_spec(name, nemesis=ALL, seed=0), frozenset(), set(), []) for name in possible]
 
 

@@ -175,12 +175,20 @@ class RunOptions:
         None, DURATION, "How long each failure of a drill lasts. [default: long enough for its failover]", off=None
     )
     time_limit_s: float = load_option("60s", DURATION, "How long load and faults last, by the cluster's clock.")
-    concurrency: int = load_option(10, whole_number(1, 10_000), "Number of concurrent clients.")
+    concurrency: int = load_option(
+        10, whole_number(1, 10_000), "Number of concurrent clients. [default: 10; for payments, as many as it needs]"
+    )
     rate: float = load_option(
         75,
         RATE,
         "Operations per second of all clients together. 0 means no limit, and auto as many as the cluster can serve."
-        " [default: 75; auto with --deep in Docker]",
+        " [default: 75; auto with --deep in Docker; 0 for payments]",
+    )
+    payments: float | None = load_option(
+        None,
+        number("N", 1, 1000),
+        "Payments that are due each second in the workload payments, whatever the cluster does. [default: 20]",
+        off=None,
     )
     seed: int = option(None, whole_number(0), "Seed of all randomness. [default: drawn, and printed]")
     timing: int = cluster_option(

@@ -28,6 +28,7 @@ HIGHEST: Final = "highest"  # a get at the highest timestamp
 WEAK_READS: Final = (HIGHEST, "read-committed", "read-committed-follower")  # they show no snapshot
 READBACK: Final = "readback"  # the operation that reads a commit back after the run
 FINAL: Final = "final"  # the key that marks an operation of the final phase
+DUE: Final = "due"  # in the value of an operation that comes at a fixed rate: its planned start, in ns of the history
 WORKLOAD_ERROR: Final = "workload-error"  # the word of an error in the code of a user's workload
 OPEN_US: Final = "open_us"  # in ``ext``: when the database had begun a transaction, and when its work was done
 CLIENT_SAID: Final = "client_said"  # in ``ext``: the library and the error by which it denied a commit that may show

@@ -29,6 +29,7 @@ from quorumquake.cluster.tikv.clients.library import (
 from quorumquake.harness.check.verdicts import require_models
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import read_options, use_replacements
+from quorumquake.harness.config.option_types import AUTO
 from quorumquake.harness.config.options import RUN, SERVERS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import HasModes, Workload
@@ -235,9 +236,10 @@ def spec_of(
     """
     typed = use_replacements(workload, typed)
     file = use_replacements(workload, file)
-    defaults = defaults_of(workload, {**file, **typed})
-    if not may_choose_rate:
-        defaults.pop("rate", None)
+    of_workload = {**file.get("workload-opt", {}), **typed.get("workload-opt", {})}
+    defaults = defaults_of(workload, {**file, **typed, "workload-opt": of_workload})
+    if not may_choose_rate and defaults.get("rate") == AUTO:
+        del defaults["rate"]
     asked = read_asked_run(workload, typed, defaults | file)
 
     options = asked.options

@@ -117,15 +117,16 @@ class AccountKeys(Keyspace):
     In a later epoch each key has a suffix. So an account stays in its region, at which the faults aim.
     """
 
-    def __init__(self, run_id: str, accounts: int, epoch: int = 0) -> None:
-        super().__init__("bank", run_id)
+    def __init__(self, run_id: str, accounts: int, epoch: int = 0, *, workload: str = "bank") -> None:
+        super().__init__(workload, run_id)
         self.keys = tuple(self.key_in_epoch(account, epoch) for account in range(accounts))
         self._run_id = run_id
+        self._workload = workload
         self._account_of = {key: account for account, key in enumerate(self.keys)}
 
     def in_epoch(self, epoch: int) -> AccountKeys:
         """Return the keys of the same accounts for ``epoch``, a part of a long run that has keys of its own."""
-        return AccountKeys(self._run_id, len(self.keys), epoch)
+        return AccountKeys(self._run_id, len(self.keys), epoch, workload=self._workload)
 
     def key_in_epoch(self, account: int, epoch: int) -> bytes:
         """Return the key that an account has in any epoch."""

@@ -6,13 +6,14 @@ which would hide the very defects that the run looks for.
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
-from quorumquake.harness.core.op import BELOW_SAFE_POINT, INVOKE, NEMESIS, OK, READBACK, Op
+from quorumquake.harness.core.op import BELOW_SAFE_POINT, INVOKE, OK, READBACK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
@@ -40,7 +41,12 @@ class ReadbackGenerator:
         describe: makes the value of a readback from the completion of the commit; None if nothing was written.
         share: from 0 to 1.
         anomalies: what the checkers found so far.
+
+    Attributes:
+        clients: how many threads take part, at most.
     """
+
+    clients: float = math.inf
 
     def __init__(
         self,
@@ -67,7 +73,7 @@ class ReadbackGenerator:
         """
         if self._left is None:
             self._left = deque(_Due(position) for position in self._choose(ctx))
-        thread = next((thread for thread in ctx.free if thread != NEMESIS), None)
+        thread = next((thread for thread in ctx.free if isinstance(thread, int) and thread < self.clients), None)
         while self._left:
             if thread is None:
                 return PENDING

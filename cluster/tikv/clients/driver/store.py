@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import math
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
@@ -121,6 +122,7 @@ class DriverStore:
         self.number = next(stores.numbers)
         self.active: set[DriverTxn] = set()
         self._used: DriverProcess | None = None
+        self._deadline = math.inf  # by the monotonic clock
 
     def process(self) -> DriverProcess:
         """Return the running driver, and remember it for ``close``."""
@@ -146,6 +148,10 @@ class DriverStore:
         """Get a new timestamp from the TSO."""
         return (await self.ask(protocol.TIMESTAMP)).ts
 
+    def give_up_after(self, seconds: float | None) -> None:
+        """Shorten the time limits of the next requests, so that they end after so many seconds; None ends that."""
+        self._deadline = math.inf if seconds is None else time.monotonic() + seconds
+
     async def close(self) -> None:
         """Roll back all active transactions, and close the connections."""
         for txn in list(self.active):
@@ -156,6 +162,10 @@ class DriverStore:
 
     # For transactions, snapshots and subclasses.
 
+    def call_timeout_s(self) -> float:
+        """Return the time limit of a request that is sent now; 0 if the deadline has passed."""
+        return max(min(CALL_TIMEOUT_S, self._deadline - time.monotonic()), 0.0)
+
     def request(
         self, op: str, txn: int = 0, timeout_s: float = CALL_TIMEOUT_S, kind: type[Request] = Request, **fields: Any
     ) -> Request:
@@ -164,6 +174,7 @@ class DriverStore:
 
     def ask(self, op: str, **fields: Any) -> Awaitable[Reply]:
         """Send a request that belongs to no transaction, and return its reply. Raises as ``call`` does."""
+        fields.setdefault("timeout_s", self.call_timeout_s())
         return self.call(self.process(), self.request(op, **fields))
 
     async def call(self, driver: DriverProcess, request: Request, txn: DriverTxn | None = None) -> Reply:

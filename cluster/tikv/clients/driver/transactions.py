@@ -13,7 +13,7 @@ from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, ReadSource, err
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.tikv.clients.driver import protocol
 from quorumquake.cluster.tikv.clients.driver.process import DriverEnded
-from quorumquake.cluster.tikv.clients.driver.protocol import CALL_TIMEOUT_S, ROLLBACK_TIMEOUT_S, Reply, Request, Write
+from quorumquake.cluster.tikv.clients.driver.protocol import ROLLBACK_TIMEOUT_S, Reply, Request, Write
 from quorumquake.harness.system.aio import shield
 
 if TYPE_CHECKING:
@@ -187,12 +187,12 @@ class DriverTxn(_Reads):
             raise errors.Aborted("the transaction has ended")
 
     def _request(self, op: str, **fields: Any) -> Request:
-        timeout_s = CALL_TIMEOUT_S
+        timeout_s = self._store.call_timeout_s()
         if self._until is not None:
             timeout_s = min(timeout_s, self._until - time.monotonic())
-            if timeout_s <= 0:
-                self.end()
-                raise errors.UnavailableBeforeCommit("the transaction has reached its time limit")
+        if timeout_s <= 0:
+            self.end()
+            raise errors.UnavailableBeforeCommit("the transaction has reached its time limit")
         request = self._store.request(op, self._number, timeout_s, **fields)
         if self._writes:
             request.writes, self._writes = self._writes, []

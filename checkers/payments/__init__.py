@@ -1,0 +1,1 @@
+"""The audit of the workload ``payments``: which transfers have left their evidence."""

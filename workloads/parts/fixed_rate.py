@@ -1,0 +1,92 @@
+"""An open loop: operations are due at fixed times, whatever became of the earlier ones."""
+
+from __future__ import annotations
+
+import itertools
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from quorumquake.harness.core.generators import later
+from quorumquake.harness.core.interfaces import PENDING, Context, Pending
+from quorumquake.harness.core.op import DUE, INVOKE, OK, READ, Op
+from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.workloads.parts.base import MainOperations, TxnWorkload
+
+LATEST_START_NS: Final = 250 * MILLISECOND  # after its planned start; an operation that cannot begin by then is dropped
+WRITES_PER_READ: Final = 2
+
+Draw = Callable[[int, Stream, dict[str, Any]], dict[str, Any]]
+"""Makes the value of an operation from its number in its series, random numbers, and its modes."""
+
+
+def clients_for(rate: float, busy_s: float) -> int:
+    """Return how many clients keep up ``rate`` writes a second and their reads, even if each takes ``busy_s``."""
+    return math.ceil(rate * busy_s / WRITES_PER_READ) * (WRITES_PER_READ + 1)
+
+
+@dataclass
+class _Series:
+    """The writes or the reads. Number ``n`` is due ``n`` intervals after the start of the history."""
+
+    f: str
+    draw: Draw
+    interval_ns: int
+    number: int = 0  # of the next one
+
+    @property
+    def due(self) -> int:
+        return self.number * self.interval_ns
+
+    def drop_late(self, now: int) -> None:
+        self.number = max(self.number, -((LATEST_START_NS - now) // self.interval_ns))
+
+
+class FixedRate(MainOperations):
+    """Writes named ``f`` at ``rate`` a second, and fewer reads. Each third client reads, and the others write.
+
+    Each client has a cache of regions, and an idle one does not learn of a failover. So an operation goes to the client
+    that has succeeded last, else to the one that has failed last, and only then to a new one. A healthy cluster thus
+    has a few busy clients, and the others never connect.
+    """
+
+    def __init__(self, workload: TxnWorkload, rate: float, f: str, write: Draw, read: Draw) -> None:
+        super().__init__(workload)
+        interval_ns = round(SECOND / rate)
+        self._series = (_Series(f, write, interval_ns), _Series(READ, read, WRITES_PER_READ * interval_ns))
+        self._thread_of: dict[int | str, int] = {}  # by process, of open operations
+        self._ranks: dict[int, tuple[bool, int]] = {}  # by thread: whether its last operation succeeded, and when
+        self._completions = itertools.count(1)
+
+    def next(self, ctx: Context) -> Op | Pending:
+        """Return the oldest operation that is due and has a free client, or else a hint when the next one is due."""
+        for series in self._series:
+            series.drop_late(ctx.time)
+        for series in sorted(self._series, key=lambda series: series.due):
+            if series.due > ctx.time:
+                return later(ctx, series.due)
+            if free := _free_clients(ctx, read=series.f == READ):
+                return self._begin(ctx, series, max(free, key=lambda thread: self._ranks.get(thread, (False, 0))))
+        return PENDING
+
+    def _begin(self, ctx: Context, series: _Series, thread: int) -> Op:
+        modes = self._draw_modes(self._stream(ctx, f"modes {series.f}"), series.f)
+        drawn = series.draw(series.number, self._stream(ctx, series.f), modes)
+        f, value = self._workload.in_mode(series.f, {**drawn, DUE: series.due}, modes)
+        series.number += 1
+        self._thread_of[ctx.processes[thread]] = thread
+        return Op(-1, ctx.time, ctx.processes[thread], INVOKE, f, value, ext=modes or None)
+
+    def update(self, op: Op) -> None:
+        """Note how the last operation of each client has ended."""
+        super().update(op)
+        if op.type != INVOKE and op.process in self._thread_of:
+            self._ranks[self._thread_of.pop(op.process)] = (op.type == OK, next(self._completions))
+
+
+def _free_clients(ctx: Context, *, read: bool) -> Sequence[int]:
+    """Return the free threads that read, or those that write. Of two clients, the second one reads."""
+    every = WRITES_PER_READ + 1
+    return [thread for thread in ctx.free if isinstance(thread, int) and (thread % every == 1) == read]

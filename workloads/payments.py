@@ -1,0 +1,227 @@
+"""Payments: a bank with many accounts, whose transfers arrive at a fixed rate and each leave evidence.
+
+A transfer writes one entry beside each of its accounts, in the same transaction. At the end an audit reads all entries
+and balances at one timestamp, so it can name each transfer that is lost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from quorumquake.checkers.bank.balance import TotalBalance
+from quorumquake.checkers.bank.half_commits import HalfCommits
+from quorumquake.checkers.bank.strict_serializability import StrictSerializability
+from quorumquake.checkers.kinds import BANK
+from quorumquake.checkers.payments.checker import AuditChecker
+from quorumquake.checkers.run.stats import Stats
+from quorumquake.cluster.api import TIMESTAMPS, Store
+from quorumquake.cluster.api.errors import BelowSafePoint, TooOld
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.generators import NextOp, later
+from quorumquake.harness.core.interfaces import PENDING, Checker, Context, WorkloadOption
+from quorumquake.harness.core.op import INVOKE, OK, READ, Op
+from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.history import History
+from quorumquake.workloads.bank import in_bank_mode, transfer_readbacks
+from quorumquake.workloads.parts.bank_client import open_accounts
+from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec
+from quorumquake.workloads.parts.base import TxnWorkload
+from quorumquake.workloads.parts.fixed_rate import WRITES_PER_READ, FixedRate, clients_for
+from quorumquake.workloads.parts.payment_client import GRACE_S, PaymentClient
+from quorumquake.workloads.parts.readback import ReadbackGenerator
+
+USUAL_RATE: Final = 20.0  # payments a second
+BALANCE: Final = 1_000_000_000  # of each account at first: ten million of the largest debits
+LARGEST_AMOUNT: Final = 100
+LONGEST_DEADLINE_S: Final = 8  # no client library waits longer for one call
+MOST_ACCOUNTS: Final = 100_000  # the set-up must write them within its time limit
+READBACK_CLIENTS: Final = 10
+
+AUDIT_PATIENCE_NS: Final = 60 * SECOND  # for each page
+AUDIT_STARTS: Final = 3
+RETRY_NS: Final = 500 * MILLISECOND
+
+
+class Payments(TxnWorkload):
+    """Transfer money between many accounts at a fixed rate, and find each transfer in a final audit.
+
+    Attributes:
+        rate: the payments a second; the harness sets it before the run.
+    """
+
+    name = "payments"
+    claim = "strict-serializable"
+    kind = BANK
+    needs = (TIMESTAMPS,)
+    driver_needs = ("scan",)
+    OPTIONS = (
+        WorkloadOption("accounts", 2000, "how many accounts there are", minimum=2),
+        WorkloadOption("regions", 20, "over how many regions the accounts are spread", minimum=1),
+        WorkloadOption("deadline", 3, "after how many seconds a payment or a read gives up", minimum=1),
+    )
+
+    def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
+        super().__init__(options, run_id)
+        accounts, regions, deadline = (self.options[name] for name in ("accounts", "regions", "deadline"))
+        if accounts > MOST_ACCOUNTS:
+            raise UsageError(f"accounts must be at most {MOST_ACCOUNTS}, not {accounts}")
+        if accounts < 2 * regions:
+            raise UsageError(f"{regions} regions need {2 * regions} accounts, not {accounts}: change one of the two")
+        if deadline > LONGEST_DEADLINE_S:
+            raise UsageError(f"deadline is in seconds, and must be at most {LONGEST_DEADLINE_S}, not {deadline}")
+        self.rate = USUAL_RATE
+        self._layout = AccountKeys(run_id, accounts, workload=self.name)
+        self._codec = RecordCodec(run_id)
+        self._rounds = Rounds(accounts, regions)
+
+    def clients_needed(self, rate: float) -> int:
+        """Return with how many clients all operations begin in time, even if each one waits until its deadline."""
+        return clients_for(rate, self.options["deadline"] + GRACE_S)
+
+    def keys(self) -> Sequence[bytes]:
+        """Return the key of the first account of each region."""
+        return [self._layout.keys[accounts.start] for accounts in self._rounds.regions]
+
+    def split_keys(self) -> Sequence[bytes]:
+        """Return the keys at which regions are split before the run."""
+        return self.keys()[1:]
+
+    def stored_key(self, key: Any, epoch: int) -> bytes | None:  # noqa: ARG002
+        """Return the key of an account; None if there is no such account."""
+        return self._layout.keys[key] if type(key) is int and 0 <= key < len(self._layout.keys) else None
+
+    def keys_used_by(self, op: Op) -> tuple[list[Any], list[Any]]:
+        """Return the accounts that an operation wrote, and those that it asked for."""
+        if op.f == "transfer":
+            return [op.value["from"], op.value["to"]], [record[0] for record in op.value.get("read", ())]
+        return [], op.value["accounts"]
+
+    async def setup(self, store: Store) -> None:
+        """Write the initial balances, and return once a read shows all accounts."""
+        await open_accounts(store, self._layout, self._codec, [BALANCE] * len(self._layout.keys))
+
+    def client(self, store: Store) -> PaymentClient:
+        """Make the client of one process."""
+        return PaymentClient(store, self._layout, self._codec, self.options["deadline"])
+
+    def generator(self) -> FixedRate:
+        """Return the payments and the reads."""
+        return FixedRate(self, self.rate, "transfer", self._draw_payment, self._draw_read)
+
+    def _draw_payment(self, number: int, draw: Stream, modes: Mapping[str, Any]) -> dict[str, Any]:
+        accounts = self._rounds.accounts(number)
+        if modes.get("commit") == "one-phase":  # that works only within a region
+            first = draw.choice(accounts)
+            accounts = first, self._rounds.opposite(first)
+        source, target = draw.sample(accounts, 2)
+        return {"id": next(self.unique), "from": source, "to": target, "amount": draw.between(1, LARGEST_AMOUNT)}
+
+    def _draw_read(self, number: int, _draw: Stream, _modes: Mapping[str, Any]) -> dict[str, Any]:
+        accounts = self._rounds.accounts(number, speed=WRITES_PER_READ, is_ahead=True)
+        return {"id": next(self.unique), "via": "batch_get", "accounts": sorted(accounts)}
+
+    def in_mode(self, f: str, value: dict[str, Any], modes: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
+        """Return the operation with its drawn mode in its value."""
+        return in_bank_mode(f, value, modes)
+
+    def independent(self, f: str, value: dict[str, Any]) -> dict[str, Any]:  # noqa: ARG002
+        """Return an operation's value without the timestamp of an audit, which means nothing in another run."""
+        return {name: each for name, each in value.items() if name != "ts"}
+
+    def final_generator(self) -> AuditPages:
+        """Return the pages of the audit."""
+        return AuditPages(self.unique)
+
+    def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
+        """Return the bank's readbacks, which show whether tikv-client has dropped a write. A few clients suffice."""
+        readbacks = transfer_readbacks(self, history, share, anomalies)
+        readbacks.clients = READBACK_CLIENTS
+        return readbacks
+
+    def checkers(self) -> Sequence[Checker]:
+        """Return the checker of the audit, and those of the bank."""
+        accounts = self.options["accounts"]
+        balance = TotalBalance(accounts, accounts * BALANCE)
+        return (AuditChecker(accounts, BALANCE), StrictSerializability(), balance, HalfCommits(), Stats())
+
+
+class Rounds:
+    """Chooses accounts so that each region has its turn at even intervals, and each account as rarely as possible.
+
+    An operation joins a region with an even number and one with an odd number. Both go round, and the pairs change with
+    each round: otherwise a region would seem down for as long as its partner is.
+
+    Attributes:
+        regions: the accounts of each region.
+    """
+
+    def __init__(self, accounts: int, regions: int) -> None:
+        self.regions = [range(accounts * each // regions, accounts * (each + 1) // regions) for each in range(regions)]
+
+    def accounts(self, number: int, *, speed: int = 1, is_ahead: bool = False) -> tuple[int, int]:
+        """Return the two accounts of the operation with this number.
+
+        Args:
+            number: its place in its series.
+            speed: how many accounts of a region the series advances in each round.
+            is_ahead: take accounts that payments will reach soon, and on which they have left no lock for long.
+        """
+
+        def account_in(regions: Sequence[range], shift: int) -> int:
+            turn, place = divmod(number, len(regions))
+            accounts = regions[(place - shift * turn) % len(regions)]
+            return accounts[(speed * turn + is_ahead * (len(accounts) // 4)) % len(accounts)]
+
+        even, odd = self.regions[::2], self.regions[1::2]
+        first = account_in(even, 0)
+        # If the numbers of regions differ, the pairs change without a shift.
+        return first, account_in(odd, int(len(even) == len(odd))) if odd else self.opposite(first)
+
+    def opposite(self, account: int) -> int:
+        """Return the account of the same region whose turn is farthest from that of ``account``."""
+        accounts = next(each for each in self.regions if account in each)
+        return accounts[(account - accounts.start + len(accounts) // 2) % len(accounts)]
+
+
+class AuditPages:
+    """Reads one page after the other, all at the timestamp of the first. It repeats a page that fails, or gives up."""
+
+    def __init__(self, ids: Iterator[int]) -> None:
+        self._ids = ids
+        self._page: dict[str, Any] | None = {"start": ""}  # the next one; None: the audit is over
+        self._starts = 1
+        self._open: int | str | None = None  # the process that reads a page
+        self._failing_since: int | None = None
+        self._not_before = 0
+
+    def next(self, ctx: Context) -> NextOp:
+        """Return the next page for the client that has read the last one; after a failure, for another client."""
+        if self._page is None:
+            return None
+        if self._open is not None or not ctx.free:
+            return PENDING
+        if ctx.time < self._not_before:
+            return later(ctx, self._not_before)
+        self._open = ctx.processes[ctx.free[-1 if self._failing_since is None else 0]]
+        value = {"id": next(self._ids), "via": "scan", "accounts": [], "final": True, **self._page}
+        return Op(-1, ctx.time, self._open, INVOKE, READ, value)
+
+    def update(self, op: Op) -> None:
+        """Go on after a page, or plan its repetition."""
+        if op.type == INVOKE or op.process != self._open:
+            return
+        self._open = None
+        if op.type == OK:
+            self._failing_since = None
+            self._page = None if op.value["next"] is None else {"start": op.value["next"], "ts": op.value["ts"]}
+            return
+        self._failing_since = op.time if self._failing_since is None else self._failing_since
+        self._not_before = op.time + RETRY_NS
+        if op.error_word in (TooOld.word, BelowSafePoint.word):  # garbage collection has passed the timestamp
+            self._starts += 1
+            self._page = {"start": ""}
+        if self._starts > AUDIT_STARTS or op.time - self._failing_since >= AUDIT_PATIENCE_NS:
+            self._page = None
