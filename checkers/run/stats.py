@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from quorumquake.checkers.arrays import calls_of, distinct, f_code, grouped
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.op import READBACK
+from quorumquake.harness.core.op import DUE, READBACK
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, OK_CODE
@@ -214,9 +214,12 @@ def measure_recovery(faults: Sequence[InjectedFault], history: HistoryLike, thre
 def _by_thread(history: HistoryLike, threads: int) -> list[tuple[int, Longs, Longs]]:
     """Return (thread, invocation times, success times) per client thread; ``_NEVER`` stands for no success.
 
-    Process ``p`` belongs to thread ``p % threads``. If ``threads`` is 0, each process is a thread.
+    Process ``p`` belongs to thread ``p % threads``. If ``threads`` is 0, each process is a thread. At a fixed rate,
+    all count as one: most of them wait in reserve, and would seem to recover only when they are next needed.
     """
     invoked, completed, outcome = calls_of(history)
+    if len(invoked) and isinstance(first := history.op(int(invoked[0])).value, dict) and DUE in first:
+        threads = 1
     succeeded = np.where(outcome == OK_CODE, history.time[completed], _NEVER)
     thread = history.process[invoked] % threads if threads > 0 else history.process[invoked]
     parts = grouped(np.arange(len(thread)), thread)

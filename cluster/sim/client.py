@@ -13,8 +13,8 @@ from quorumquake.cluster.sim.client_rpc import ClusterConnection
 from quorumquake.cluster.sim.commit import Committer
 from quorumquake.cluster.sim.snapshot import SimSnapshot
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.replaced import replaces
+from quorumquake.harness.core.time import SECOND
 
 
 class SimStore(SimChangeFeed):

@@ -123,6 +123,7 @@ OF_WORKLOADS: Final[Mapping[str, Profile]] = {
     "ingest": Profile(Cost(500, 58), 8, 0.15),
     "ledger": Profile(Cost(500, 26), 12, 0.118),
     "levels": Profile(Cost(500, 52), 16),
+    "payments": Profile(OF_KINDS["bank"], 52),
     "raw": Profile(Cost(2500, 0), 8),
     "recovery": Profile(Cost(500, 50), 17),
     "register": Profile(Cost(500, 45), 17),
@@ -183,17 +184,18 @@ def forecast(features: Features) -> str:
     The memory of a run with epochs does not grow.
     """
     spec = features.spec
-    if not spec.rate or spec.operations is not None or not features.settings.why_no_epochs or os.environ.get(OFF):
+    rate = spec.payments * 1.5 if spec.payments else spec.rate  # with a read for two payments
+    if not rate or spec.operations is not None or not features.settings.why_no_epochs or os.environ.get(OFF):
         return ""
     profile = profile_of(spec.workload)
 
     def need_at(seconds: float) -> float:
-        operations = spec.rate * seconds
+        operations = rate * seconds
         of_cluster = SIMULATED * operations if spec.simulated else 0
         return profile.cost.of(profile.extent(operations)) + of_cluster
 
     room = None if spec.cluster_choice.in_kubernetes else Memory().room()  # the Job has its own memory
-    return outlook(f"at {spec.rate:,g} operations a second", need_at, spec.time_limit_s, room)
+    return outlook(f"at {rate:,g} operations a second", need_at, spec.time_limit_s, room)
 
 
 def overhead(room: Room | None) -> int:

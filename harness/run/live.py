@@ -47,6 +47,7 @@ from quorumquake.workloads.parts.registry import traits_of
 DEADLINE_NS: Final = 10 * SECOND  # for each operation on a simulated cluster
 REAL_DEADLINE_NS: Final = 20 * SECOND  # on others, where waiting for a lock takes up to 13 s
 HEAL_S: Final = 10.0  # after an alarm, for the faults of a cluster that is removed afterwards
+BUSY_WITH_PAYMENTS: Final = 12  # clients; the others are a reserve, for which tikv-client needs no further processes
 
 
 class LiveRun:
@@ -90,7 +91,7 @@ class LiveRun:
         self._sequenced_until = 0  # with client processes, the history is complete until this time
         self.recorder = self._open_recorder(plan)
         nemesis_ops = {name: perform for each in self.features for name, perform in each.nemesis_ops().items()}
-        if plan.selection.kinds or nemesis_ops or isinstance(workload, Inspects):
+        if plan.selection.kinds or plan.schedule.drill or nemesis_ops or isinstance(workload, Inspects):
             self._state.nemesis = NemesisClient(
                 cluster,
                 plan.schedule,
@@ -340,6 +341,7 @@ def _make_pool(plan: Plan, folder: RunFolder, wrappers: Sequence[Feature], colle
         driver=plan.driver,
         wrappers=wrappers,
         guards_old_reads=others_may_collect,
+        busy_clients=BUSY_WITH_PAYMENTS if spec.payments else 0,
     )
 
 

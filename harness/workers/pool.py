@@ -80,6 +80,7 @@ class WorkerPool:
         driver: the driver to use instead.
         wrappers: the features that wrap the stores.
         guards_old_reads: whether other programs may collect garbage.
+        busy_clients: for how many logical processes to start client processes, if the others are mostly idle.
     """
 
     def __init__(
@@ -94,6 +95,7 @@ class WorkerPool:
         driver: Driver | None = None,
         wrappers: Sequence[Feature] = (),
         guards_old_reads: bool = False,
+        busy_clients: int = 0,
     ) -> None:
         class_ = type(workload)
         options = {option.name: traits_of(workload).options[option.name] for option in class_.OPTIONS}
@@ -108,6 +110,7 @@ class WorkerPool:
         self._forker: ForkServer | None = None
         self._connections: list[WorkerConnection] = []
         self._concurrency = concurrency
+        self._busy_clients = min(concurrency, busy_clients or concurrency)
         self._patience = round((deadline_ns / SECOND + MARGIN_S) / TICK_S)  # in ticks
         self._tasks: set[asyncio.Task[Any]] = set()
         self._commits: set[asyncio.Future[tuple[WorkerConnection, Committing, OpenOp]]] = set()  # that faults wait for
@@ -147,7 +150,7 @@ class WorkerPool:
             msgspec.structs.replace(self._job, addresses=addresses, routes=routes, recipe=recipe, access=access),
             self._log,
         )
-        processes = client_processes("" if recipe else self._job.client, self._concurrency)
+        processes = client_processes("" if recipe else self._job.client, self._busy_clients)
         self._connections = [self._connect({}, 0) for _ in range(processes)]
         try:
             async with asyncio.timeout(START_S):

@@ -82,7 +82,7 @@ class PaymentClient(BankClient):
                 records.append((key, data))
             elif entry := _entry_of(name, data):
                 evidence.append(entry)
-            elif not layout.is_of_later_epoch(key):  # features keep their keys under such names
+            else:
                 value.setdefault("strange", []).append(name.decode("latin-1"))
         self._note_read(value, records)
         value["accounts"] = list(range(bisect_left(layout.keys, start), bisect_left(layout.keys, end)))
