@@ -102,6 +102,7 @@ nav:
       - reference/stalls.md
       - reference/storms.md
       - reference/backups.md
+      - reference/change-feed.md
       - reference/leaks.md
       - reference/failpoints.md
       - reference/inside-stores.md
