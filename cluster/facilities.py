@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
 
 import msgspec
 
@@ -17,6 +17,7 @@ from quorumquake.harness.core.stall_bound import Timers
 
 if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none of these
     from quorumquake.cluster.api.backups import BackupFolder
+    from quorumquake.cluster.api.lookout import OpenLookout
     from quorumquake.cluster.api.probes import Probes
     from quorumquake.cluster.hosts.inventory.file import HostsFile
     from quorumquake.cluster.hosts.pods.api import Namespace
@@ -54,6 +55,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         message_recorder: the relay between the stores, if the run has one.
         backup_folder: after ``start``, the folder that all stores share, if the run has backups.
         holdings: measures the stores, if they were made for this run.
+        lookout: after ``start``, opens the watch of a drill, if the cluster is a TiKV that can have faults.
     """
 
     meter: Meter | None = None
@@ -78,6 +80,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     message_recorder: RecordsMessages | None = None
     backup_folder: BackupFolder | None = None
     holdings: Holdings | None = None
+    lookout: OpenLookout | None = None
 
 
 def facilities_of(cluster: Cluster) -> Facilities:

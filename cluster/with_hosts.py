@@ -15,6 +15,7 @@ from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
 from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.cluster.tikv.lookout import TikvLookout
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.pd_operations import PdFaults
@@ -88,7 +89,15 @@ class ClusterWithHosts:
 
         The metrics reader is replaced by one that names the stores as the hosts file does.
         """
-        return replace(self._cluster.facilities(), meter=self.meter, hosts=self)
+        return replace(self._cluster.facilities(), meter=self.meter, hosts=self, lookout=self._open_lookout)
+
+    def _open_lookout(self, keys: Sequence[bytes]) -> TikvLookout:
+        """Return a lookout that asks all members of PD in the file, because the URL may name only one."""
+        assert self._api is not None
+        members = [node for node in self.hosts_file.nodes.values() if node.role == "pd"]
+        addresses = [f"{node.advertised or node.address}:{node.ports[0]}" for node in members]
+        addresses += self.pd_addresses if len(addresses) < 3 else ()
+        return TikvLookout(addresses, self._api.access, self._api.name_at, keys)
 
     def expect(self, needs: Collection[str], keys: tuple[bytes, bytes]) -> None:
         """Record which fault methods the run will call, and its key range. Call this before ``start``."""

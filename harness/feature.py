@@ -63,6 +63,8 @@ class Settings:
     explained: frozenset[str] = frozenset()  # checkers explain more than the first anomalies of these names
     cold_keys: Mapping[int, bytes] = field(default_factory=dict)  # of a deep run, by number; set when it begins
     lone_key: bytes | None = None  # its region must get no other writes; set when the run begins
+    is_timed: bool = False  # a drill times the payments: no feature may burden the servers, or plan a fault
+    next_upgrade_step: Callable[[int], Op] | None = None  # for a drill; it takes an id. Set when the run begins
 
 
 class AddedFaults(NamedTuple):
@@ -206,6 +208,9 @@ class Feature:
     def notes(self) -> list[str]:
         """Return sentences that the user must read before the run starts; ``--dry-run`` prints them too."""
         return []
+
+    def meet_cluster(self, cluster: Cluster) -> None:
+        """Receive the cluster, which has not started. This hook runs between ``refuse`` and ``wrap_schedule``."""
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
         """Return the schedule of faults, with the changes of this feature."""

@@ -90,6 +90,11 @@ def _hit(kind: str, targets: Sequence[str], file: HostsFile) -> list[str]:
     return file.with_neighbours(targets) if kind in OF_ADDRESSES else list(targets)
 
 
+def why_not_on(kind: str, node: str, file: HostsFile) -> str:
+    """Return why the hosts file forbids a fault of one of ``OF_NODES`` on this node; empty if it allows it."""
+    return file.why_not(_hit(kind, [node], file))
+
+
 def _why_not(fault: PlannedFault, file: HostsFile) -> str:
     """Return why the hosts file forbids a fault on its targets, or on any node that may lead by then; else empty."""
     if fault.kind not in OF_NODES:
@@ -105,7 +110,7 @@ def _aim(fault: PlannedFault, file: HostsFile) -> PlannedFault:
         fault = replace(fault, plan={**fault.plan, "loss_ppm": max(fault.plan["loss_ppm"], LEAST_LOSS_PPM)})
     if not _why_not(fault, file):
         return fault
-    reasons = {name: file.why_not(_hit(fault.kind, [name], file)) for name in file.nodes}
+    reasons = {name: why_not_on(fault.kind, name, file) for name in file.nodes}
     allowed = [name for name, reason in reasons.items() if not reason]
     if not allowed:
         raise UsageError(f"{fault.kind} is possible on no node: {next(iter(reasons.values()))}")

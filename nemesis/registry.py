@@ -251,6 +251,11 @@ def why_unavailable(
     return "; ".join(dict.fromkeys(reasons)) if all(reasons) else ""
 
 
+def why_no_fault(kind: str, capabilities: Capabilities) -> str:
+    """Return why a cluster does not support a kind of fault, whatever its nodes are; empty if it does."""
+    return _why_unavailable(FAULTS[kind], capabilities, None)
+
+
 def _available(
     capabilities: Capabilities, nodes: Sequence[Node] | None, base: str = ALL, replicas: int = USUAL_REPLICAS
 ) -> set[str]:

@@ -33,6 +33,7 @@ from quorumquake.cluster.sim.client_locks import COMMIT_TTL_MS, PESSIMISTIC_TTL_
 from quorumquake.cluster.sim.client_rpc import CALL_BUDGET_NS, RPC_TIMEOUT_NS, ClusterConnection
 from quorumquake.cluster.sim.faults import SimFaults
 from quorumquake.cluster.sim.leaders import wait_until
+from quorumquake.cluster.sim.lookout import SimLookout
 from quorumquake.cluster.sim.meter import SimMeter
 from quorumquake.cluster.sim.mvcc import LOCK
 from quorumquake.cluster.sim.network import SimNetwork
@@ -125,7 +126,12 @@ class SimCluster:
         """
         probes = partial(SimProbes, self._network, self._pd, self._tikv)
         return Facilities(
-            meter=self.meter, pruner=self.pruner, reached=self.reached, timers=self._timers, probes=probes
+            meter=self.meter,
+            pruner=self.pruner,
+            reached=self.reached,
+            timers=self._timers,
+            probes=probes,
+            lookout=partial(SimLookout, self._pd, self._tikv, self._timers()),
         )
 
     def _timers(self) -> Timers:

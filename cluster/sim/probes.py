@@ -73,7 +73,7 @@ class SimProbes:
 
     async def member_state(self, member: str) -> ReplicaState | str:
         """Return the state of a member."""
-        return _state(self._pd[member].raft) if await self.ping(member, _LIMIT_S) else _SILENT
+        return state_of(self._pd[member].raft) if await self.ping(member, _LIMIT_S) else _SILENT
 
     async def write(self, route: Route, store: str, key: bytes, ts: int, limit_s: float) -> Answer:
         """Read a key, and commit a lock of it in one phase."""
@@ -122,7 +122,7 @@ class SimProbes:
         if isinstance(peer, Answer):
             return peer
         target = peer.machine.merging.target.id if peer.machine.merging else 0
-        return msgspec.structs.replace(_state(peer.raft), epoch=_epoch(peer.region), merges_into=target)
+        return msgspec.structs.replace(state_of(peer.raft), epoch=_epoch(peer.region), merges_into=target)
 
     async def cancel_orders(self) -> None:
         """Do nothing: the simulated PD keeps no orders."""
@@ -191,7 +191,8 @@ def _epoch(region: wire.Region | None) -> tuple[int, int]:
     return (region.epoch.version, region.epoch.conf_ver) if region else (0, 0)
 
 
-def _state(raft: Raft) -> ReplicaState:
+def state_of(raft: Raft) -> ReplicaState:
+    """Return what a member of a Raft group would say of itself."""
     role = "leader" if raft.is_leader else "follower"
     return ReplicaState(
         role, raft.term, raft.leader or "", raft.log.last_index, raft.commit, raft.applied_index, (0, 0)

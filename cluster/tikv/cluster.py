@@ -18,6 +18,7 @@ from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_keyspace
 from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
+from quorumquake.cluster.tikv.lookout import TikvLookout
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.pd_operations import PdFaults
@@ -68,6 +69,7 @@ class TikvCluster(HostCluster):
             routes=links.routes,
             names=self.access.names,
             name_at=self.servers.name_at,
+            lookout=partial(TikvLookout, self.pd_addresses, self.api.access, self.servers.name_at),
         )
 
     def capabilities(self) -> Mapping[str, Capability]:

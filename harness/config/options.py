@@ -168,7 +168,8 @@ class RunOptions:
     drill: tuple[str, ...] | None = fault_option(
         None,
         NAMES,
-        "Failures to measure one by one with the workload payments, or all; `quorumquake drill` sets it.",
+        "Failures to measure in turn with the workload payments, or all; they replace --time-limit. `quorumquake drill`"
+        " sets it.",
         off=None,
     )
     failure_time_s: float | None = fault_option(
@@ -528,6 +529,7 @@ class RunSpec(RunOptions):
         words = ["quorumquake", "run", self.workload]
         limit = RUN["time-limit"]
         omitted = {"out", "no-keep-data", "debug-info"}
+        omitted |= {limit.name} if self.drill else set()
         names = self.asked_nemeses()
         if self.added and len(self.named or ()) > 1:  # the user has changed the set of --deep
             names = tuple("deep" if name == "all" else name for name in names)

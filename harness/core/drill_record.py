@@ -19,6 +19,8 @@ class Begin(msgspec.Struct, frozen=True, tag="begin"):
         failures: their names, in the order of the rows.
         payments: how many are due each second.
         settings: the timers of the servers and of the client that can govern a wait, each with its value as text.
+            A store's have their keys, such as ``raftstore.raft-base-tick-interval``; the others begin with ``pd.`` or
+            ``client.``. One that the servers do not reveal is missing.
     """
 
     time: int
@@ -74,11 +76,16 @@ class Strain(msgspec.Struct, frozen=True, tag="strain"):
 
 
 class Started(msgspec.Struct, frozen=True, tag="started"):
-    """A failure begins. ``fault_ids`` are those of its nemesis operations, which say when and whether it took effect."""
+    """A failure begins. ``fault_ids`` are those of its nemesis operations, which say when and whether it took effect.
+
+    Attributes:
+        slow_score: what the target store still had from earlier, if PD could therefore evict it too early; else 0.
+    """
 
     time: int
     failure: str
     fault_ids: list[int]
+    slow_score: int = 0
 
 
 class Ended(msgspec.Struct, frozen=True, tag="ended"):
@@ -88,6 +95,7 @@ class Ended(msgspec.Struct, frozen=True, tag="ended"):
         whole: two looks, between which the last replica caught up; None if that was not seen.
         why_not_whole: why ``whole`` is None, as a phrase.
         why_unsettled: why the baseline is not back, as a phrase; empty if it is.
+        readmitted: the slow stores whose eviction the drill has ended. PD would have kept it up for half an hour.
     """
 
     time: int
@@ -95,6 +103,7 @@ class Ended(msgspec.Struct, frozen=True, tag="ended"):
     whole: tuple[int, int] | None = None
     why_not_whole: str = ""
     why_unsettled: str = ""
+    readmitted: list[str] = []
 
 
 class Skipped(msgspec.Struct, frozen=True, tag="skipped"):

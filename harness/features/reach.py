@@ -57,7 +57,7 @@ class ReachWatch(Feature):
             self.run.warn(f"{self._folder.reach.name} may be incomplete: {self._errors[0]}")
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
-        while self._meter.every_s:
+        while self._meter.every_s and not self.settings.is_timed:
             await asyncio.sleep(self._meter.every_s)
             await self._record()
 

@@ -21,6 +21,7 @@ class Setup(Enum):
     SETTLING = "a comparison of the replicas after the faults"
     PROBES = "the probes that detect stalls"
     BACKUP_FOLDER = "a folder that all stores share"
+    DISKS = "a disk for each node, if the machine allows that"
 
 
 class KindRow(NamedTuple):

@@ -26,7 +26,7 @@ from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup
 from quorumquake.harness.config.option_table import RUNNING
 from quorumquake.harness.config.option_types import MIXED, NONE
-from quorumquake.harness.config.options import UNNAMED_HOSTS, RunOptions
+from quorumquake.harness.config.options import UNNAMED_HOSTS, DockerOptions, RunOptions
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
@@ -148,7 +148,14 @@ def without_engine(say: Callable[[str], None]) -> Iterator[None]:
 
 def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) -> Cluster:
     from quorumquake.cluster.assumed_docker import ASSUMED, AssumedDockerCluster  # noqa: PLC0415 (slow)
+    from quorumquake.cluster.linux.loop_disk import why_no_disks  # noqa: PLC0415 (only needed here)
     from quorumquake.cluster.tikv_in_docker import DockerCluster, engine_answers  # noqa: PLC0415 (slow)
+
+    def new(servers: DockerOptions) -> DockerCluster:
+        if (say := _ON_ASSUMPTION.get()) and not engine_answers():
+            say(ASSUMED)
+            return AssumedDockerCluster(servers, options.used_library, options.releases[1:])
+        return DockerCluster.new(servers, "", options.used_library, options.releases[1:])
 
     if options.docker is None:
         cluster = DockerCluster.existing(options.cluster_choice.place, options.used_library)
@@ -156,11 +163,9 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
         has_disk_fault = any(kind_row(fault.kind).disk for fault in options.faults or ())
         disks = options.docker.disks or has_disk_fault or any(map(needs_disks, options.nemesis))
         servers = dataclasses.replace(options.docker, disks=disks)
-        if (say := _ON_ASSUMPTION.get()) and not engine_answers():
-            say(ASSUMED)
-            cluster = AssumedDockerCluster(servers, options.used_library, options.releases[1:])
-        else:
-            cluster = DockerCluster.new(servers, "", options.used_library, options.releases[1:])
+        cluster = new(servers)
+        if not disks and Setup.DISKS in _setups_of_checks(options) and cluster.shares_machine and not why_no_disks():
+            cluster = new(dataclasses.replace(servers, disks=True))
         cluster.set_up_for(needs_of(options))
         if Setup.BACKUP_FOLDER in _setups_of_checks(options):
             cluster.backups.enable(shares_machine=cluster.shares_machine)

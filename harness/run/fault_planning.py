@@ -45,6 +45,7 @@ from quorumquake.nemesis.scenario_notes import scenario_notes
 from quorumquake.nemesis.schedule import (
     ELECTION_NS,
     QUICK_ELECTION_NS,
+    DrillPlan,
     Schedule,
     choose_left_out,
     complete_schedule,
@@ -221,6 +222,15 @@ def prepare_cluster(schedule: Schedule, cluster: Cluster) -> None:
     """Let each kind of fault in the schedule ask the cluster for what it needs."""
     for kind in dict.fromkeys(fault.kind for fault in schedule.faults):
         FAULTS[kind].prepare_cluster(cluster)
+
+
+def prepare_for_drill(drill: DrillPlan, cluster: Cluster, keys: Keyspace) -> None:
+    """Let the faults of a drill ask the cluster for what they need, and tell the user's hosts what to expect."""
+    faults = [FAULTS[row.kind] for row in drill.rows if not row.why_not and row.kind in FAULTS]
+    for fault in faults:
+        fault.prepare_cluster(cluster)
+    if hosts := facilities_of(cluster).hosts:
+        hosts.expect({need for fault in faults for need in fault.needs}, (keys.start, keys.end))
 
 
 def _require_relay(relay: Capability | None) -> None:

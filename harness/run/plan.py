@@ -35,6 +35,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import HasModes, Workload
 from quorumquake.harness.core.op import ReadFrom
 from quorumquake.harness.core.text import either
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import AddedFaults
 from quorumquake.harness.features.catalogue import FEATURES
@@ -51,6 +52,7 @@ from quorumquake.harness.run.fault_planning import (
     needed_limit_s,
     notes_on_faults,
     prepare_cluster,
+    prepare_for_drill,
     topology_of,
 )
 from quorumquake.harness.run.stored import features_of
@@ -119,7 +121,12 @@ def plan_run(spec: RunSpec) -> Plan:
     if hosts := facilities_of(cluster).hosts:
         schedule = limit_to_hosts(spec, schedule, hosts, Keyspace(workload.name, run_id))
     for feature in features.each:
+        feature.meet_cluster(cluster)
         schedule = feature.wrap_schedule(schedule, topology)
+    if schedule.drill:
+        prepare_for_drill(schedule.drill, cluster, Keyspace(workload.name, run_id))
+        # It ends with its last row, so this only serves the progress line and the estimates of memory and disk.
+        spec = dataclasses.replace(spec, time_limit_s=float(schedule.drill.expected_ns // SECOND))
 
     is_drawn = spec.faults is None and spec.operations is None  # the author of a scenario decides what it shows
     needs_overlap = is_drawn and spec.concurrency > 1 and traits.has_transactions

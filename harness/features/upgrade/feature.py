@@ -49,6 +49,8 @@ class Upgrade(Feature):
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
         """Spread the steps evenly over the main phase. Raises UsageError if that phase is too short."""
+        if self.settings.is_timed:  # the drill says when
+            return schedule
         count = len(topology.servers)
         limit_ns = self.spec.time_limit_ns
         least_s = (count + 1) * (STEP_NS + BETWEEN_NS) // SECOND
@@ -66,13 +68,20 @@ class Upgrade(Feature):
         if upgrades is None:
             raise UsageError("--upgrade-to needs --cluster docker")
         self._upgrade = RollingUpgrade(Topology.of(cluster.nodes, (), ()), upgrades)
-        return self.run.schedule.upgrade is not None
+        self.settings.next_upgrade_step = self._next_step
+        return self.run.schedule.upgrade is not None or self.settings.is_timed
+
+    def _next_step(self, step_id: int) -> Op:
+        return self._upgrade.next_step(step_id, self.run.cluster.faults.pd_leader(), *self.spec.releases)
 
     def nemesis_ops(self) -> NemesisOps:
         return {UPGRADE: self._carry_out_step}
 
     async def _carry_out_step(self, op: Op) -> Op:
-        return await carry_out(op, self._upgrade.perform(op.value["node"], self.run.cluster.faults), _why_not)
+        done = await carry_out(op, self._upgrade.perform(op.value["node"], self.run.cluster.faults), _why_not)
+        if self.settings.is_timed:  # there is no ``UpgradeGenerator`` to do this
+            self._upgrade.record(done)
+        return done
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:

@@ -44,6 +44,12 @@ class RollingUpgrade:
         members = [node for node in self.left if node in self._pds and node != pd_leader]
         return (members or self.left)[0]
 
+    def next_step(self, step_id: int, pd_leader: str | None, old: str, new: str) -> Op:
+        """Return the operation that upgrades the next node."""
+        return Op(
+            -1, 0, NEMESIS, INFO, UPGRADE, {"id": step_id, "node": self.next_node(pd_leader), "from": old, "to": new}
+        )
+
     async def perform(self, node: str, faults: Faults) -> tuple[list[str], Evidence]:
         """Upgrade a node; return it as the target, and the evidence.
 
@@ -112,9 +118,7 @@ class UpgradeGenerator:
 
     def _step(self, now: int) -> Op:
         plan = self._plan
-        node = self._upgrade.next_node(self._pd_leader())
-        value = {"id": self._steps + 1, "node": node, "from": plan.old, "to": plan.new}
-        return Op(-1, now, NEMESIS, INFO, UPGRADE, value)
+        return self._upgrade.next_step(self._steps + 1, self._pd_leader(), plan.old, plan.new).replace(time=now)
 
     def update(self, op: Op) -> None:
         """When an upgrade step completes, schedule the next step or a retry. Pass other entries to the faults."""

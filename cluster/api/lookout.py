@@ -1,0 +1,85 @@
+"""Cheap questions that a drill asks several times a second: where some keys lie, and how the servers are.
+
+Servers are named as nodes. Each question takes a few seconds at most, and raises nothing: None means no answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, NamedTuple, Protocol
+
+from quorumquake.harness.core.probes import ReplicaState
+from quorumquake.harness.core.stall_bound import Timers
+
+PD_GROUP: Final = 0  # stands for the Raft group of PD's members, where a region's id is expected
+SLOW_SCORE: Final = 80  # from this score on, PD gives a store no leaders, and evicts no other one
+
+
+class SeenRegion(NamedTuple):
+    """A region that has some of the keys.
+
+    Attributes:
+        keys: their positions in the sorted keys.
+        leader: empty if none is known.
+        voters: the stores whose replicas count for a majority.
+        lagging: the stores whose replicas PD lists as pending or down.
+    """
+
+    id: int
+    keys: range
+    leader: str
+    voters: tuple[str, ...]
+    lagging: tuple[str, ...] = ()
+
+
+class SeenStores(NamedTuple):
+    """What PD says of the stores.
+
+    Attributes:
+        states: such as ``Up`` or ``Disconnected``.
+        slow_scores: from 1 to 100; empty if the stores report none.
+        evicted: those whose leaders PD moves away because they were slow; None if PD does not say.
+    """
+
+    states: Mapping[str, str]
+    slow_scores: Mapping[str, int] = {}
+    evicted: tuple[str, ...] | None = ()
+
+
+class Lookout(Protocol):
+    """Watches the regions of some keys. Only ``readmit`` changes the cluster."""
+
+    async def regions(self) -> list[SeenRegion] | None:
+        """Return the regions that have keys, in their order. Just after a split, they can have a gap."""
+        ...
+
+    async def count_regions(self) -> int | None:
+        """Return the number of all regions in the cluster."""
+        ...
+
+    async def pd_leader(self) -> str | None:
+        """Return the member that a majority of PD follows; empty if a majority answers, and does not agree on one."""
+        ...
+
+    async def stores(self) -> SeenStores | None:
+        """Return the state of the stores."""
+        ...
+
+    async def replica(self, group: int, node: str) -> ReplicaState | str:
+        """Return what a replica of a region or of ``PD_GROUP`` says of itself, or a phrase on why it says nothing."""
+        ...
+
+    async def timers(self) -> tuple[Timers, dict[str, str]]:
+        """Return the timers of the running servers, and the settings behind them that the servers reveal, as text."""
+        ...
+
+    async def readmit(self) -> None:
+        """Try to end the eviction of slow stores at once. PD goes on evicting a store that becomes slow later."""
+        ...
+
+    async def close(self) -> None:
+        """Close the connections."""
+        ...
+
+
+OpenLookout = Callable[[Sequence[bytes]], Lookout]  # takes the keys in their order

@@ -1,0 +1,211 @@
+"""The lookout of a real cluster. It has its own connections to PD and to the status ports, with short timeouts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final
+from urllib.parse import quote, urlsplit
+
+import httpx
+
+from quorumquake.cluster.api.lookout import PD_GROUP, SeenRegion, SeenStores
+from quorumquake.cluster.api.probes import Answer
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.meter import reachable_status_address
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, region_from
+from quorumquake.cluster.tikv.replica_state import read_replica_state
+from quorumquake.cluster.tikv.settings import Table, value_at
+from quorumquake.cluster.tikv.timers import timers_of
+from quorumquake.harness.core.probes import ReplicaState
+from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.core.text import either, printable
+
+_CALL_S: Final = 1.0
+_MOST_REGIONS: Final = 10_000
+_EVICTOR: Final = "evict-slow-store-scheduler"
+_CLEAN_UP_S: Final = 1.0  # a removed scheduler saves its state once more, which must not replace that of the new one
+_OF_EVICTOR: Final = ("recovery-duration", "batch", "enable-network-slow-store")
+_OF_PD: Final = ("lease", "election-interval")
+_OF_STORES: Final = (
+    "raftstore.raft-base-tick-interval",
+    "raftstore.raft-election-timeout-ticks",
+    "raftstore.raft-max-election-timeout-ticks",
+    "raftstore.raft-heartbeat-ticks",
+    "raftstore.raft-store-max-leader-lease",
+    "raftstore.hibernate-regions",
+    "raftstore.pd-heartbeat-tick-interval",
+    "raftstore.pd-store-heartbeat-tick-interval",
+    "raftstore.inspect-interval",
+    "server.graceful-shutdown-timeout",
+)
+# The last four stand for an answer in another format.
+_NO_USE: Final = (
+    PdError, httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, LookupError, TypeError, ValueError, AttributeError
+)  # fmt: skip
+
+
+class _Api(PdApi):
+    async def get(self, path: str) -> Any:
+        return await self._ask("GET", path)
+
+    async def post(self, path: str, content: Any) -> None:
+        await self._ask("POST", path, content)
+
+
+class TikvLookout:
+    """Implements ``cluster.api.lookout.Lookout``, which describes the methods.
+
+    Args:
+        pd_addresses: ``HOST:PORT`` of the members of PD.
+        access: the certificates and the keyspace.
+        name_at: returns the name of the node at ``HOST:PORT``.
+        keys: the keys to watch, sorted.
+    """
+
+    def __init__(
+        self, pd_addresses: Sequence[str], access: Access, name_at: Callable[[str], str], keys: Sequence[bytes]
+    ) -> None:
+        self._members = {name_at(address): address for address in pd_addresses}
+        self._api = _Api(list(self._members.values()), _CALL_S, access)
+        self._http = access.http_client(_CALL_S)
+        self._access = access
+        self._name_at = name_at
+        self._keys = keys
+        self._encoded: list[bytes] = []
+        self._names: dict[int, str] = {}  # of the stores
+        self._status_urls: dict[str, str] = {}
+        self._evictor: dict[str, Any] = {}  # its configuration
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self._api.close()
+        await self._http.aclose()
+
+    async def regions(self) -> list[SeenRegion] | None:
+        """Ask PD only for the range of the keys, because it may have a million other regions."""
+        if not self._names and await self.stores() is None:
+            return None
+        with contextlib.suppress(*_NO_USE):
+            await self._api.key_prefix()
+            keys = self._encoded = self._encoded or [self._api.encode(key) for key in self._keys]
+            query = f"key={quote(keys[0], safe='')}&end_key={quote(keys[-1] + bytes(1), safe='')}&limit={_MOST_REGIONS}"
+            answer = await self._api.get(f"/regions/key?{query}")
+            found = []
+            for each in sorted(map(region_from, answer["regions"] or ()), key=lambda region: region.start):
+                own = range(bisect_left(keys, each.start), bisect_left(keys, each.end) if each.end else len(keys))
+                leader = self._name_of(each.leader) if each.leader else ""
+                found.append(SeenRegion(each.id, own, leader, self._named(each.voters), self._named(each.lagging)))
+            return [region for region in found if region.keys]
+        return None
+
+    async def count_regions(self) -> int | None:
+        """Ask PD for the number."""
+        with contextlib.suppress(*_NO_USE):
+            return int((await self._api.get("/regions/count"))["count"])
+        return None
+
+    async def pd_leader(self) -> str | None:
+        """Ask each member for its own view, so that none waits for a leader that has gone."""
+        views = await asyncio.gather(*map(self._leader_known_to, self._members.values()))
+        votes = Counter(view for view in views if view is not None)
+        if 2 * votes.total() <= len(views):
+            return None
+        return next((name for name, count in votes.items() if 2 * count > len(views)), "")
+
+    async def _leader_known_to(self, address: str) -> str | None:
+        with contextlib.suppress(*_NO_USE):
+            url = self._access.url(address, "/pd/api/v1/leader")
+            answer = await self._http.get(url, headers={"PD-Allow-follower-handle": "true"})
+            urls = (answer.raise_for_status().json() or {}).get("client_urls")
+            return self._name_at(urlsplit(urls[0]).netloc) if urls else ""
+        return None
+
+    async def stores(self) -> SeenStores | None:
+        """Ask PD for the stores, and its scheduler for the evicted ones."""
+        with contextlib.suppress(*_NO_USE):
+            states: dict[str, str] = {}
+            scores: dict[str, int] = {}
+            for entry in (await self._api.get("/stores"))["stores"]:
+                store = entry["store"]
+                name = self._names[store["id"]] = self._name_at(store["address"])
+                states[name] = store["state_name"]
+                if score := entry.get("status", {}).get("slow_score"):
+                    scores[name] = int(score)
+                if status := store.get("status_address"):
+                    self._status_urls[name] = self._access.url(reachable_status_address(store["address"], status))
+            return SeenStores(states, scores, await self._evicted())
+        return None
+
+    async def _evicted(self) -> tuple[str, ...] | None:
+        with contextlib.suppress(*_NO_USE):
+            found = await self._api.get(f"/scheduler-config/{_EVICTOR}/list")
+            self._evictor = {name: found[name] for name in _OF_EVICTOR if name in found}
+            return self._named([*(found["evict-stores"] or ()), *(found.get("evicted-network-slow-stores") or ())])
+        return None
+
+    async def replica(self, group: int, node: str) -> ReplicaState | str:
+        """Ask a store's status port, or the etcd within a member of PD."""
+        if group == PD_GROUP:
+            return await self._member_state(node)
+        if node not in self._status_urls:
+            return "PD knows no status port of it"
+        found = await read_replica_state(self._http, self._status_urls[node], group, self._name_of)
+        return found.error if isinstance(found, Answer) else found
+
+    async def _member_state(self, member: str) -> ReplicaState | str:
+        try:
+            answer = await self._http.post(self._access.url(self._members[member], "/v3/maintenance/status"), json={})
+            page = answer.raise_for_status().json()
+            role = "leader" if page.get("leader") == page["header"]["member_id"] else "follower"
+            term, committed, applied = (int(page[name]) for name in ("raftTerm", "raftIndex", "raftAppliedIndex"))
+        except _NO_USE as error:
+            return printable(f"its etcd reveals no status ({type(error).__name__})")
+        return ReplicaState(role, term, "", committed, committed, applied, epoch=(0, 0))
+
+    async def timers(self) -> tuple[Timers, dict[str, str]]:
+        """Read the configuration of PD and of each store. Where the stores differ, the text has all values."""
+        await self.stores()
+        stores = await asyncio.gather(*map(self._configuration_at, self._status_urls.values()))
+        pd: Table = {}
+        with contextlib.suppress(*_NO_USE):
+            pd = dict(await self._api.get("/config"))
+        values = {key: [value_at(each, key) for each in stores] for key in _OF_STORES}
+        values |= {f"pd.{key}": [pd.get(key)] for key in _OF_PD}
+        values[f"pd.{_EVICTOR}.recovery-duration"] = [self._evictor.get("recovery-duration")]
+        texts = {
+            key: sorted({printable(each, 40) for each in found if each is not None}) for key, found in values.items()
+        }
+        timers = max((timers_of(each, pd) for each in stores or [{}]), key=lambda each: each.election_ms)
+        return timers, {key: either(found) for key, found in texts.items() if found}
+
+    async def _configuration_at(self, url: str) -> Table:
+        with contextlib.suppress(*_NO_USE):
+            answer = await self._http.get(f"{url}/config?full=true", timeout=3 * _CALL_S)
+            return dict(answer.raise_for_status().json())
+        return {}
+
+    async def readmit(self) -> None:
+        """Replace PD's scheduler for slow stores by a new one with the same settings.
+
+        The old one would wait until the store's score is 1 again, which takes five minutes, and then for half an hour.
+        """
+        settings = self._evictor
+        try:
+            with contextlib.suppress(PdError):
+                await self._api.remove_scheduler(_EVICTOR)
+            await asyncio.sleep(_CLEAN_UP_S)
+        finally:  # also after Ctrl-C, because the cluster may outlive the run
+            with contextlib.suppress(PdError):
+                await self._api.add_scheduler(_EVICTOR)
+                await self._api.post(f"/scheduler-config/{_EVICTOR}/config", settings)
+
+    def _name_of(self, store: int) -> str:
+        return self._names.get(store, f"store {store}")
+
+    def _named(self, stores: Iterable[int]) -> tuple[str, ...]:
+        return tuple(sorted(map(self._name_of, stores)))

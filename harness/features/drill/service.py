@@ -1,0 +1,74 @@
+"""Decides during a drill whether the payments succeed as they did in the baseline."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, deque
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from quorumquake.cluster.api.lookout import SeenRegion
+from quorumquake.harness.core.time import SECOND
+
+WINDOW_NS: Final = 10 * SECOND  # as long as a heartbeat of a store, so PD's view is then newer than the repair
+_NEAR: Final = 0.8
+_DEVIATIONS: Final = 2  # the accounts are drawn at random, so the count of a region scatters
+
+
+class Payment(NamedTuple):
+    """A transfer that has ended. The times are those of the history."""
+
+    ended: int
+    due: int
+    accounts: Sequence[int]
+    is_ok: bool
+
+
+class ServiceLevel:
+    """Counts the recent successes of each account, and those of the baseline."""
+
+    def __init__(self) -> None:
+        self._recent: deque[Payment] = deque()
+        self._usual: Counter[int] = Counter()
+        self._baseline_ns = 0  # its length, once it is over
+
+    def note(self, payment: Payment) -> None:
+        """Count a payment."""
+        self._recent.append(payment)
+        while self._recent[0].ended < payment.ended - WINDOW_NS:
+            self._recent.popleft()
+        if payment.is_ok and not self._baseline_ns:
+            self._usual.update(payment.accounts)
+
+    def begin_baseline(self) -> None:
+        """Forget the successes so far."""
+        self._usual.clear()
+
+    def end_baseline(self, length_ns: int) -> bool:
+        """Keep the successes since ``begin_baseline`` as the usual ones, and return whether there were any."""
+        self._baseline_ns = length_ns
+        return bool(self._usual)
+
+    def why_not_back(self, regions: Sequence[SeenRegion], since: int, now: int) -> str:
+        """Return what the last seconds lack, as a phrase; empty if nothing. Payments due before ``since`` are late."""
+        if now - since < WINDOW_NS:
+            return "the payments were not watched for long enough"
+        ok: Counter[int] = Counter()
+        failed: Counter[int] = Counter()
+        for payment in self._recent:
+            if payment.due >= since and payment.ended >= now - WINDOW_NS:
+                (ok if payment.is_ok else failed).update(payment.accounts)
+
+        def is_short(accounts: range) -> bool:
+            usual, found, errors = (_sum_of(each, accounts) for each in (self._usual, ok, failed))
+            expected = usual * WINDOW_NS / self._baseline_ns
+            return found < _NEAR * expected - _DEVIATIONS * math.sqrt(expected) or (errors > 0 and not found)
+
+        if short := next((region for region in regions if is_short(region.keys)), None):
+            return f"fewer payments succeed in region {short.id} than in the baseline"
+        is_low = bool(regions) and is_short(range(regions[-1].keys.stop))
+        return "fewer payments succeed than in the baseline" if is_low else ""
+
+
+def _sum_of(counts: Counter[int], accounts: range) -> int:
+    return sum(count for account, count in counts.items() if account in accounts)

@@ -1,0 +1,131 @@
+"""Watches the cluster and the machine during a drill, and records each change."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine
+from pathlib import Path
+from typing import Any, Final
+
+from quorumquake.cluster.api.lookout import Lookout, SeenRegion, SeenStores
+from quorumquake.harness.core.drill_record import Entry, Event, Regions, Strain
+from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
+
+_REGIONS_NS: Final = 250 * MILLISECOND
+_SERVERS_NS: Final = 500 * MILLISECOND
+_COUNT_NS: Final = 30 * SECOND
+_STRAIN_NS: Final = 2 * SECOND
+
+
+class Watch:
+    """Asks each question in a task of its own, so that a PD that hangs delays nothing else.
+
+    Attributes:
+        regions: the last ones that had all accounts. A region without a known leader keeps its previous one.
+        pd_leader: empty while PD has none, or does not answer.
+        last_pd_leader: the last one that it had.
+        stores: None while PD does not answer.
+        evicted: the stores that PD has last listed as slow.
+    """
+
+    def __init__(self, lookout: Lookout, accounts: int, clock: Clock, record: Callable[[Entry], None]) -> None:
+        self._lookout = lookout
+        self._accounts = accounts
+        self._clock = clock
+        self._record = record
+        self.regions: list[SeenRegion] = []
+        self.pd_leader = ""
+        self.stores: SeenStores | None = None
+        self.evicted: tuple[str, ...] = ()
+        self.last_pd_leader = ""
+        self._total = self._recorded_total = 0
+        self._answered: Counter[str] = Counter()  # when each question was last asked with success
+
+    def loops(self, *, is_real: bool) -> list[Coroutine[Any, Any, None]]:
+        """Return the coroutines that watch until they are cancelled."""
+        return [
+            self._repeat(self._count_regions, _COUNT_NS),
+            self._repeat(self._look_at_regions, _REGIONS_NS),
+            self._repeat(self._look_at_pd, _SERVERS_NS),
+            self._repeat(self._look_at_stores, _SERVERS_NS),
+            *([self._measure_strain()] if is_real else []),
+        ]
+
+    def regions_led(self) -> Counter[str]:
+        """Return how many regions with accounts each store leads."""
+        return Counter(region.leader for region in self.regions if region.leader)
+
+    def slow_score(self, store: str) -> int:
+        """Return a store's slow score; 0 if it is not known."""
+        return self.stores.slow_scores.get(store, 0) if self.stores else 0
+
+    async def _repeat(self, look: Callable[[int], Awaitable[None]], every_ns: int) -> None:
+        while True:
+            began = self._clock.now()
+            await look(began)
+            await self._clock.sleep_until(max(began + every_ns, self._clock.now() + _REGIONS_NS // 2))
+
+    async def _count_regions(self, _: int) -> None:
+        self._total = await self._lookout.count_regions() or self._total
+
+    async def _look_at_regions(self, began: int) -> None:
+        found = await self._lookout.regions() or []
+        if [0, *(each.keys.stop for each in found)] != [*(each.keys.start for each in found), self._accounts]:
+            return
+        # A new leader of PD lists regions without their leaders, which says nothing of when those changed.
+        is_complete = all(each.leader for each in found)
+        before = {each.id: each.leader for each in self.regions}
+        found = [each._replace(leader=each.leader or before.get(each.id, "")) for each in found]
+        if _places(found) != _places(self.regions) or self._total != self._recorded_total:
+            of_accounts = [each.id for each in found for _ in each.keys]
+            leaders = {each.id: each.leader for each in found if each.leader}
+            self._record(Regions(self._clock.now(), self._answered["regions"], of_accounts, leaders, self._total))
+            self._recorded_total = self._total
+        if is_complete:
+            self._answered["regions"] = began
+        self.regions = found
+
+    async def _look_at_pd(self, began: int) -> None:
+        found = await self._lookout.pd_leader()
+        self.pd_leader = found or ""
+        if found and self.last_pd_leader not in ("", found):
+            self._record(Event(self._clock.now(), self._answered["pd"], "pd-leader", found))
+        self.last_pd_leader = found or self.last_pd_leader
+        if found is not None:
+            self._answered["pd"] = began
+
+    async def _look_at_stores(self, began: int) -> None:
+        self.stores = await self._lookout.stores()
+        if self.stores is None or (evicted := self.stores.evicted) is None:
+            return
+        for store in sorted(set(evicted).symmetric_difference(self.evicted)):
+            kind = "evicted" if store in evicted else "readmitted"
+            self._record(Event(self._clock.now(), self._answered["evictions"], kind, store))
+        self.evicted = evicted
+        self._answered["evictions"] = began
+
+    async def _measure_strain(self) -> None:
+        before = _read_times()
+        while before is not None:
+            await self._clock.sleep_until(self._clock.now() + _STRAIN_NS)
+            now = _read_times()
+            if now is not None:
+                idle, total, own, passed = (new - old for new, old in zip(now, before, strict=True))
+                if total > 0:
+                    self._record(Strain(self._clock.now(), round(idle / total, 3), round(own / passed, 3)))
+            before = now
+
+
+def _places(regions: list[SeenRegion]) -> list[tuple[int, range, str]]:
+    return [(each.id, each.keys, each.leader) for each in regions]
+
+
+def _read_times() -> tuple[int, int, float, float] | None:
+    """Return the idle and all ticks of the machine, this process's CPU time, and the time; None unless on Linux."""
+    try:
+        with Path("/proc/stat").open("rb") as file:
+            ticks = [int(word) for word in file.readline().split()[1:9]]
+        return ticks[3] + ticks[4], sum(ticks), time.process_time(), time.monotonic()  # a wait for the disk is idle
+    except (OSError, ValueError, IndexError):
+        return None
