@@ -13,6 +13,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import escaped, printable
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports.console import table_row, text_cell
+from quorumquake.reports.drill.junit import add_rows
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.many_runs import (
     bugs_lines,
@@ -33,7 +34,7 @@ def junit(outcomes: Mapping[str, RunOutcome]) -> bytes:
     """Return the outcomes in the XML format of JUnit, which most CI systems read.
 
     Each entry of ``--known`` is a skipped test, because CI systems list those: so a known bug is not forgotten.
-    Each finding that is only reported is a skipped test, too.
+    Each finding that is only reported is a skipped test, too. Each row of a drill is a test.
     """
     suite = ET.Element("testsuite", name="quorumquake", tests=str(len(outcomes)))
     for name, outcome in outcomes.items():
@@ -47,6 +48,8 @@ def junit(outcomes: Mapping[str, RunOutcome]) -> bytes:
         lines = [printable(outcome.headline, _TEXT)] if outcome.code == ExitCode.VALID and outcome.assumed else []
         if lines := lines + _remarks(outcome):
             ET.SubElement(case, "system-out").text = "\n".join(lines)
+        if outcome.drill:
+            add_rows(suite, name, outcome.drill)
     reported = reported_in(outcomes.values())
     for each in reported:
         name = printable(f"{each.status}: {each.title}", _TEXT)
@@ -57,8 +60,8 @@ def junit(outcomes: Mapping[str, RunOutcome]) -> bytes:
     for entry, message in skipped:
         case = ET.SubElement(suite, "testcase", classname="quorumquake.known", name=f"known: {entry.name}", time="0")
         ET.SubElement(case, "skipped", type="known", message=escaped(message)).text = entry.example
-    suite.set("tests", str(len(outcomes) + len(reported) + len(skipped)))
-    suite.set("skipped", str(len(reported) + len(skipped)))
+    suite.set("tests", str(len(suite.findall("testcase"))))
+    suite.set("skipped", str(len(suite.findall("testcase/skipped"))))
     suite.set("failures", str(len(suite.findall("testcase/failure"))))
     suite.set("errors", str(len(suite.findall("testcase/error"))))
     return ET.tostring(suite, encoding="utf-8", xml_declaration=True)

@@ -29,6 +29,7 @@ STYLES: Final = {
     "failed": "yellow",
     "interrupted": "yellow",
 }
+_OF_DRILLS: Final = {"broken limit": "; a drill broke a limit", "unknown": "; a drill is unknown"}
 _TEXT: Final = 1_000  # characters of an explanation
 
 
@@ -38,10 +39,12 @@ def runs_headline(verdicts: Sequence[str], found: Sequence[str] = ()) -> str:
 
 
 def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
-    """Return ``runs_headline`` for these runs, and say if they have missed what a gate requires."""
-    runs = [each for each in outcomes.values() if not each.missing]
+    """Return ``runs_headline`` for these runs, and say if they have missed what a gate or a drill requires."""
+    runs = [each for each in outcomes.values() if not each.missing and not each.drill]
     found = [finding.name for each in runs if each.verdict == "anomaly" for finding in each.findings]
-    missed = "; the gate requires more" if len(runs) < len(outcomes) else ""
+    missed = "; the gate requires more" if any(each.missing for each in outcomes.values()) else ""
+    drills = {each.verdict for each in outcomes.values() if each.drill}
+    missed += "".join(words for verdict, words in _OF_DRILLS.items() if verdict in drills)
     return runs_headline([each.verdict for each in runs], found) + missed
 
 

@@ -26,6 +26,7 @@ from quorumquake.harness.run.plan import plan_run, used_client
 from quorumquake.harness.run.stored import features_of
 from quorumquake.reports.ci_output import annotate_github, junit
 from quorumquake.reports.console import as_json, say, say_notes, show
+from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.live_runs import LiveRuns
 from quorumquake.reports.many_runs import runs_text
 from quorumquake.reports.runs_screen import runs_screen
@@ -131,6 +132,9 @@ def publish(
     if output.format == "json":
         show(as_json([{"name": name, **msgspec.to_builtins(outcome)} for name, outcome in outcomes.items()]))
     else:
+        for name, outcome in outcomes.items():
+            if outcome.drill:
+                show(f"{name}:\n{drill_screen(outcome.drill)}\n")
         show(runs_text(outcomes, code) if output.details else runs_screen(outcomes, code, tested))
     return code
 

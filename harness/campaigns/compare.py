@@ -11,6 +11,8 @@ from typing import Any, Final
 from quorumquake.checkers.anomalies import failing_option
 from quorumquake.checkers.run.upgrade_steps import UpgradeStep
 from quorumquake.harness.campaigns.compare_lockstep import read_lockstep
+from quorumquake.harness.campaigns.drill.compare import compare_drills
+from quorumquake.harness.campaigns.drill.folder import is_drill
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.parts import history_of
@@ -23,6 +25,7 @@ from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
 from quorumquake.harness.outcomes.comparison import AFTER, ComparedRun, Comparison, Side, UpgradeRuns, compare_sides
+from quorumquake.harness.outcomes.drill import DRILL_RESULT
 from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.outcomes.upgrade_costs import costs_of
 from quorumquake.harness.run.stored import check_of, judge_run
@@ -61,6 +64,8 @@ def compare(
         UsageError: there are no runs at a path, or they cannot be compared.
         EnvironmentFailure: the page cannot be written.
     """
+    if is_drill(Path(path_a)) or is_drill(Path(path_b)):
+        return compare_drills(path_a, path_b, typed, page, path_upgrade)
     folders = [_find_runs(path) for path in (path_a, path_b)]
     if common := {each.path for each in folders[0]} & {each.path for each in folders[1]}:
         raise UsageError(f"both {path_a} and {path_b} contain the run {min(common)}")
@@ -77,6 +82,8 @@ def compare(
         for path, side, own in zip((path_a, path_b), folders, specs, strict=True)
     )
     notes = _other_options(specs[0], specs[1])
+    if drills := [str(each) for path in (path_a, path_b) for each in _drills_at(path)[-1:]]:
+        notes.append(f"This leaves out drills, which `compare` takes by their own folders: {listed(drills)}.")
     if one_upgrades:
         notes.insert(0, _upgrade_note(specs[0], specs[1]))
     upgrade = _read_upgrade(path_upgrade, specs, known) if path_upgrade else None
@@ -140,8 +147,15 @@ def _paths_at(target: str) -> list[Path]:
     return [Path(target)] if Path(target).exists() else [Path(name) for name in glob.glob(target)]  # noqa: PTH207
 
 
+def _drills_at(target: str) -> list[Path]:
+    return sorted(file.parent for path in _paths_at(target) if path.is_dir() for file in path.rglob(DRILL_RESULT))
+
+
 def _find_runs(target: str) -> list[RunFolder]:
-    """Return the runs at a path: a run folder or a file in one, a folder that contains runs, or a pattern."""
+    """Return the runs at a path: a run folder or a file in one, a folder that contains runs, or a pattern.
+
+    The runs of drills do not count: their failures would look like the latency of a run without faults.
+    """
     found: set[Path] = set()
     for path in _paths_at(target):
         if path.is_dir():
@@ -150,7 +164,10 @@ def _find_runs(target: str) -> list[RunFolder]:
             found.add(RunFolder.open(path).path)
     if not found:
         raise UsageError(f"there is no run at {target}; give a run folder, or a folder that contains run folders")
-    return [RunFolder(path) for path in sorted(found)]
+    if not (runs := [RunFolder(path) for path in sorted(found) if not is_drill(path)]):
+        newest = max(_drills_at(target) or found)
+        raise UsageError(f"{target} has only drills; give the folder of one drill, such as {newest}")
+    return runs
 
 
 def _test_of(spec: RunSpec, *, names_upgrade: bool) -> str:

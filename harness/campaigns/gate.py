@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
-import operator
-import re
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Executor
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.run.reads import READ_MEASURES
 from quorumquake.harness.campaigns.batch import OnEnd, announce_notes, publish, run_all, run_trials, tested_words
+from quorumquake.harness.campaigns.drill.in_gate import conclude_drills, plan_drills
+from quorumquake.harness.campaigns.drill.plan import PlannedDrill
+from quorumquake.harness.campaigns.gate_limits import GateLimit, Requirement, limited, unmet
 from quorumquake.harness.campaigns.gate_lockstep import LockstepTrial, plan_lockstep
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.command_options import OF_RULES, output_of
@@ -25,27 +25,23 @@ from quorumquake.harness.config.option_types import DURATION, SEEDS
 from quorumquake.harness.config.options import ACCESS, ADVISORY, CLIENT, KNOWN, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
-from quorumquake.harness.core.reach import ROWS, Reach, total_reach
-from quorumquake.harness.core.text import count, length, upper_first
+from quorumquake.harness.core.text import count, length
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import added_workloads, plan_run, spec_of, used_client
 from quorumquake.reports.console import say
 from quorumquake.reports.live_runs import LiveRuns
-from quorumquake.reports.reach import row_name
-from quorumquake.reports.statistics import BACKUP_LAG
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
 _UNNAMED: Final = ("all",)  # the faults of a file that names none: this very object
 _OF_WORKLOADS: Final = ("workload-opt", "model", "fail-fast")  # options that suit only the workloads of the file
-MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", "throughput", BACKUP_LAG)
 
 
 class GateFile(msgspec.Struct, forbid_unknown_fields=True):
     """The content of a gate's TOML file: the runs that a release must pass.
 
     Attributes:
-        workloads: the names of the workloads.
+        workloads: the names of the workloads; a gate with a drill needs none.
         nemesis: combinations of faults, each as for ``--nemesis``.
         versions: versions of TiKV, for ``cluster = "docker"``. The runs of each go to a folder of that name.
         upgrade: whether further runs upgrade a cluster from the first version to the last while clients work.
@@ -56,9 +52,10 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
         require: what the runs of each release must have reached together, such as ``flushes >= 10``.
         options: options of ``quorumquake run`` for all runs.
         lockstep: options of ``quorumquake fuzz``, which tests the last version against the first if they are given.
+        drill: options of ``quorumquake drill``, and its ``limits``; if they are given, each version gets a drill.
     """
 
-    workloads: list[str]
+    workloads: list[str] = []
     nemesis: tuple[str, ...] = _UNNAMED
     versions: list[str] = []
     upgrade: bool = False
@@ -69,55 +66,7 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
     known: str = ""
     require: list[str] = []
     lockstep: dict[str, Any] | None = None
-
-
-class GateLimit(NamedTuple):
-    """A limit for a measure of a run."""
-
-    text: str
-    measure: str
-    holds: Callable[[float, float], bool]
-    value: float
-
-    @staticmethod
-    def read(text: str) -> GateLimit:
-        """Parse a limit such as ``p99 < 200ms``; raise a UsageError if the text is no limit."""
-        match = re.fullmatch(r"\s*([\w-]+)\s*([<>])\s*(\S+)\s*", text)
-        if match is None or match[1] not in (*MEASURES, *READ_MEASURES):
-            names = ", ".join([*MEASURES, "staleness", "read-p99", "stale-read-p99 and the like"])
-            raise UsageError(f"{text!r} is not a limit such as 'p99 < 200ms'; there are limits for {names}")
-        holds = operator.lt if match[2] == "<" else operator.gt
-        if match[1] != "throughput":
-            return GateLimit(text, match[1], holds, DURATION.read(match[3], f"the limit of {match[1]}"))
-        try:
-            return GateLimit(text, match[1], holds, float(match[3]))
-        except ValueError:
-            raise UsageError(f"{text!r}: the limit of throughput is a number of operations in a second") from None
-
-
-class Requirement(NamedTuple):
-    """How often a gate's runs must reach an event of the reach table, such as flushes. With fewer, it is unknown."""
-
-    row: str
-    least: int
-
-    @staticmethod
-    def read(text: str) -> Requirement:
-        """Read ``flushes`` or ``flushes >= 10``; raise a UsageError if it is neither."""
-        match = re.fullmatch(r"([\w -]+?) *(?:>= *([1-9][0-9]{0,17}))?", text.strip())
-        if match is None:
-            raise UsageError(f"require has {text!r}: write a row such as 'flushes', or 'flushes >= 10'")
-        row = match[1].replace(" ", "-")
-        if row not in ROWS:
-            raise unknown_name("row", row, ROWS)
-        return Requirement(row, int(match[2] or 1))
-
-    def shortfall(self, reach: Reach) -> str:
-        """Return a message if ``reach`` counts the required event too seldom or did not measure it; else empty."""
-        found = reach.counts.get(self.row)
-        if found is None:
-            return f"{row_name(self.row)}: not measured ({reach.why or 'the cluster has no metrics'})"
-        return f"{row_name(self.row)}: {found:,} seen, {self.least:,} required" if found < self.least else ""
+    drill: dict[str, Any] | None = None
 
 
 def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
@@ -132,14 +81,16 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
         required = [Requirement.read(text) for text in gate.require]
         budget_s = DURATION.read(gate.budget, "budget")
         seeds = SEEDS.read(gate.seeds, "seeds")
-        rounds = [dict(_runs(gate, seed, typed)) for seed in seeds]
+        of_seeds = [dict(_runs(gate, seed, typed)) for seed in seeds if gate.workloads]
+        drills = _drills(gate, seeds[0], typed)
         lockstep = _lockstep(gate, seeds[0], typed)
-        plans = [plan_run(spec) for spec in rounds[0].values()]
+        plans = [plan_run(spec) for spec in _rounds(of_seeds, drills)[0].values()]
     except UsageError as error:
         raise UsageError(f"{path}: {error}") from None
-    say(_announcement(path, list(rounds[0].values()), len(rounds)))
-    if lockstep:
-        say(lockstep.announcement)
+    _announce(path, of_seeds, drills, lockstep)
+    for drill in drills:
+        drill.open_folder()
+    rounds = _rounds(of_seeds, drills)
     announce_notes([plan.cluster for plan in plans], [plan.spec for plan in plans])
     outcomes: dict[str, RunOutcome] = {}
     begun = time.monotonic()
@@ -159,14 +110,33 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
             if interrupted := any(each.code == ExitCode.INTERRUPTED for each in outcomes.values()):
                 break
             longest_s = max(longest_s, time.monotonic() - before)
-    done = len(outcomes) // len(rounds[0])
+    done = sum(specs.keys() <= outcomes.keys() for specs in rounds)
     if interrupted:
         say(f"interrupted in repetition {done} of {len(rounds)}")
     elif done < len(rounds):
         say(f"the budget of {gate.budget} allowed {count(done, 'repetition')} of {len(rounds)}")
     if not interrupted:
         outcomes |= unmet(required, _by_release(rounds, outcomes))
-    return publish(outcomes | in_lockstep, output, junit_file, tested_words(list(rounds[0].values())))
+    outcomes |= in_lockstep | conclude_drills(drills, outcomes)
+    return publish(outcomes, output, junit_file, tested_words(list(rounds[0].values())))
+
+
+def _rounds(of_seeds: Sequence[dict[str, RunSpec]], drills: Sequence[PlannedDrill]) -> list[dict[str, RunSpec]]:
+    """Return the runs of each repetition: those of one seed, and one repeat of each drill."""
+    of_drills = ([{name: spec} for name, spec in drill.specs.items()] for drill in drills)
+    together = itertools.zip_longest(of_seeds, *of_drills, fillvalue={})
+    return [{name: spec for specs in each for name, spec in specs.items()} for each in together]
+
+
+def _announce(
+    path: Path, of_seeds: Sequence[dict[str, RunSpec]], drills: Sequence[PlannedDrill], lockstep: LockstepTrial | None
+) -> None:
+    if of_seeds:
+        say(_announcement(path, list(of_seeds[0].values()), len(of_seeds)))
+    for drill in drills:
+        say(f"{path} has a drill with {count(len(drill.specs), 'repeat')}: {tested_words([drill.first])}")
+    if lockstep:
+        say(lockstep.announcement)
 
 
 def _announcement(path: Path, specs: Sequence[RunSpec], seeds: int) -> str:
@@ -183,25 +153,6 @@ def _by_release(rounds: list[dict[str, RunSpec]], outcomes: Mapping[str, RunOutc
     for name, outcome in outcomes.items():
         groups.setdefault("-to-".join(specs[name].releases), []).append(outcome)
     return groups
-
-
-def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutcome]]) -> dict[str, RunOutcome]:
-    """Return an "unknown" outcome for each release whose runs had too few required events, such as flushes.
-
-    ``groups`` has the runs by release. The keys of the result are ``require, RELEASE``.
-    """
-    found: dict[str, RunOutcome] = {}
-    for release, outcomes in groups.items():
-        reach = total_reach(each.reach for each in outcomes if each.reach)
-        if missing := [words for each in required if (words := each.shortfall(reach))]:
-            found[", ".join(filter(None, ("require", release)))] = RunOutcome(
-                ExitCode.UNKNOWN,
-                "",
-                "Unknown: the runs did not reach what the gate requires",
-                f"{upper_first('; '.join(missing))}.",
-                missing=missing,
-            )
-    return found
 
 
 def read_gate(path: Path) -> GateFile:
@@ -221,7 +172,11 @@ def read_gate(path: Path) -> GateFile:
         gate = msgspec.convert(content, GateFile)
     except msgspec.ValidationError as error:
         raise UsageError(f"{path}: {error}") from None
-    if not gate.workloads or not gate.nemesis:
+    if not gate.workloads and gate.drill is not None:
+        if idle := [name for name in ("limits", "nemesis") if name in content]:
+            key = "limits" if idle[0] == "limits" else "only"
+            raise UsageError(f"{path}: {idle[0]} is for workloads, and there is none; write {key} below [drill]")
+    elif not gate.workloads or not gate.nemesis:
         raise UsageError(f"{path}: workloads and nemesis need at least one entry")
     if gate.upgrade and len(gate.versions) < 2:
         raise UsageError(f"{path}: an upgrade needs versions with the old release and the new one")
@@ -244,16 +199,25 @@ def _lockstep(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> LockstepTr
     return plan_lockstep(gate.lockstep, gate.versions, _common_options(gate, typed), seed)
 
 
-def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple[str, RunSpec]]:
-    """Yield the name and spec of a run with this seed for each workload, set of faults and release of the gate."""
-    common = _common_options(gate, typed)
+def _drills(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> list[PlannedDrill]:
+    return [] if gate.drill is None else plan_drills(gate.drill, _clusters(gate), _common_options(gate, typed), seed)
+
+
+def _clusters(gate: GateFile) -> list[dict[str, str]]:
+    """Return the options that choose each version of the gate, and its upgrade."""
     clusters = [{"version": version} for version in gate.versions] or [{}]
     if gate.upgrade:
         clusters.append({"version": gate.versions[0], "upgrade-to": gate.versions[-1]})
+    return clusters
+
+
+def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple[str, RunSpec]]:
+    """Yield the name and spec of a run with this seed for each workload, set of faults and release of the gate."""
+    common = _common_options(gate, typed)
     options = dict.fromkeys(gate.workloads, common)
     for added in added_workloads(common):
         options.setdefault(added, {name: value for name, value in common.items() if name not in _OF_WORKLOADS})
-    for workload, nemesis, cluster in itertools.product(options, gate.nemesis, clusters):
+    for workload, nemesis, cluster in itertools.product(options, gate.nemesis, _clusters(gate)):
         own = read_options({"nemesis": nemesis, "seed": seed, **cluster}, RUN | SERVERS)
         releases = "-to-".join(cluster.values())
         if releases:
@@ -291,7 +255,7 @@ def _run_round(
 ) -> dict[str, RunOutcome]:
     """Execute the runs, and return their outcomes by name, after checking them against the performance limits.
 
-    A run whose environment fails gets up to ``ATTEMPTS`` attempts.
+    A run whose environment fails gets up to ``ATTEMPTS`` attempts. A drill has limits of its own.
     """
     outcomes: dict[str, RunOutcome] = {}
     attempts = Counter[str]()
@@ -299,7 +263,7 @@ def _run_round(
     def record(name: str, outcome: RunOutcome) -> None:
         attempts[name] += 1
         if outcome.code != ExitCode.ENVIRONMENT or attempts[name] == ATTEMPTS:
-            outcomes[name] = _limited(outcome, limits)
+            outcomes[name] = outcome if specs[name].drill else limited(outcome, limits)
             live.end(name, outcomes[name])
 
     while left := {name: spec for name, spec in specs.items() if name not in outcomes}:
@@ -316,36 +280,3 @@ def _run_lockstep(trial: LockstepTrial, executor: Executor, live: LiveRuns) -> d
             break
     live.end(trial.name, outcomes[trial.name])
     return outcomes
-
-
-def _limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
-    """Return a run's outcome after checking it against performance limits such as ``p99 < 200ms``.
-
-    A valid outcome fails if a limit is broken, and becomes unknown if a limit on reads or backups was not measured.
-
-    Known anomalies excuse no broken limit.
-    """
-    broken = [
-        f"{each.text}, but it was {outcome.measures[each.measure]:.3g}{'' if each.measure == 'throughput' else ' s'}"
-        for each in limits
-        if each.measure in outcome.measures and not each.holds(outcome.measures[each.measure], each.value)
-    ]
-    idle = [
-        each for each in limits if each.measure in (*READ_MEASURES, BACKUP_LAG) and each.measure not in outcome.measures
-    ]
-    if outcome.code == ExitCode.VALID and idle and not broken:
-        no_read = "no such read was measured; see --read-from and --zones"
-        lack = "the run had no --backups" if idle[0].measure == BACKUP_LAG else no_read
-        summary = f"{idle[0].text}, but {lack}"
-        return msgspec.structs.replace(
-            outcome, code=ExitCode.UNKNOWN, headline="A limit was not tested", summary=summary
-        )
-    if outcome.code != ExitCode.VALID or not broken:
-        return outcome
-    return msgspec.structs.replace(
-        outcome,
-        code=ExitCode.ANOMALY,
-        headline="A limit was broken",
-        summary="; ".join(broken),
-        broken_limits=broken,
-    )

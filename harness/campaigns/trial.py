@@ -26,13 +26,13 @@ from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.outcomes.trial import Effort, RunOutcome
 from quorumquake.harness.run.live import simulate_run
-from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.plan import Plan, plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import judge
 from quorumquake.reports.release_bugs import builds_of, named_bugs_line
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.run_warnings import warnings_of
-from quorumquake.reports.statistics import measure, measure_lag, overview
+from quorumquake.reports.statistics import measure, measure_lag, measure_writes, overview
 from quorumquake.reports.wording import first_finding, headline, incident_summary, incident_words, summary
 
 INTERRUPTED_OUTCOME: Final = RunOutcome(
@@ -75,9 +75,13 @@ class RunTrial(Trial):
 
     spec: RunSpec
 
+    def run(self, plan: Plan) -> Finished:
+        """Record, check and report the run, without showing its progress."""
+        return run(plan)
+
     def carry_out(self) -> RunOutcome:
-        """Record, check and report the run."""
-        finished = run(plan_run(self.spec))
+        """Carry out the run, and sum it up."""
+        finished = self.run(plan_run(self.spec))
         if finished.code == ExitCode.INTERRUPTED:
             return msgspec.structs.replace(INTERRUPTED_OUTCOME, folder=str(finished.folder.path))
         results = finished.results
@@ -96,7 +100,10 @@ class RunTrial(Trial):
             summary=text or summary(results, seen, names_faults=False),
             anomalies=results.anomaly_names(),
             faults=dict(Counter(fault.kind for fault in seen.causes if fault.verified)),
-            measures=measure(finished.history, seen) | measure_reads(reads) | measure_lag(results),
+            measures=measure(finished.history, seen)
+            | measure_reads(reads)
+            | measure_lag(results)
+            | measure_writes(results),
             known=results.known,
             assumed=results.assumptions(),
             reach=results.reach,

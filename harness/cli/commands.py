@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
@@ -41,6 +41,7 @@ from quorumquake.harness.config.command_options import (
 )
 from quorumquake.harness.config.given_options import read_file, with_typed
 from quorumquake.harness.config.options import CERTIFICATES, CLIENT, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
+from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.feature import sections_of
@@ -48,6 +49,7 @@ from quorumquake.harness.features.catalogue import FEATURES, options_that_fail
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
+from quorumquake.harness.outcomes.drill import DRILL_RESULT
 from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import plan_run, spec_of
@@ -62,6 +64,8 @@ from quorumquake.reports.html import write_epoch_report, write_file_report
 from quorumquake.reports.index import find_runs, write_index
 from quorumquake.reports.pace import paced_say
 from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, summary
+
+_DRILLS: Final = "campaigns.drill.folder"
 
 
 def run(
@@ -188,12 +192,10 @@ def _compare_with_recorded(recorded: Recorded, finished: Finished, spec: RunSpec
 
 
 def report(target: str, typed: dict[str, Any]) -> ExitCode:
-    """Write the report of a run, a search or a history file, or the index of a folder with runs; print its path."""
+    """Write the report of a run, a search, a drill or a history file, or the index of many runs; print its path."""
     path = Path(target)
-    if search := search_folder_at(path):
-        if typed:
-            raise UsageError(f"--{next(iter(typed))} is for one run or history, and {path} has a search")
-        show(str(load("campaigns.folders").write_search_report(search)))
+    if page := _report_campaign(path, typed):
+        show(str(page))
         return ExitCode.VALID
     epoch = EpochFolder.at(path)
     is_bare = is_bare_history(path) or epoch is not None
@@ -213,7 +215,22 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     if runs:
         show(str(write_index(path, runs)))
         return ExitCode.VALID
-    folder = RunFolder.open(path)
+    _report_run(RunFolder.open(path), typed.get("trace-url", ""))
+    return ExitCode.VALID
+
+
+def _report_campaign(path: Path, typed: Mapping[str, Any]) -> Path | None:
+    """Write the page of the search or the drill at ``path``, and return where it is; None if there is neither."""
+    search = search_folder_at(path)
+    if not search and path.name != DRILL_RESULT and not (path / DRILL_RESULT).is_file():
+        return None
+    if typed:
+        what = "a search" if search else "a drill"
+        raise UsageError(f"--{next(iter(typed))} is for one run or history, and {path} has {what}")
+    return load("campaigns.folders").write_search_report(search) if search else load(_DRILLS).write_drill_report(path)
+
+
+def _report_run(folder: RunFolder, trace_url: str) -> None:
     before = read_results(folder)
     announce_run(folder)
     if before.stage == "judged":
@@ -225,8 +242,9 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
         results, history = check_again(folder, None, before.interrupted)
         folder.write_json(folder.results, results)
     _report_epochs(folder)
-    show(str(write_report(folder, history, trace_url=typed.get("trace-url", ""))))
-    return ExitCode.VALID
+    show(str(write_report(folder, history, trace_url=trace_url)))
+    if table_of(read_results(folder)):
+        say(f"the page of the drill is {load(_DRILLS).write_drill_report(folder.path)}")
 
 
 def _report_epochs(folder: RunFolder) -> None:

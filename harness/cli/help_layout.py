@@ -15,7 +15,7 @@ from quorumquake.harness.config.option_table import DOCKER, K8S, PD, REAL, RUNNI
 
 COMMANDS_BY_TASK: Final = {
     "Test TiKV": ("run", "explore", "past-bugs", "fuzz", "guarantees"),
-    "Judge a release": ("gate", "compare", "known"),
+    "Judge a release": ("gate", "drill", "compare", "known"),
     "Examine a run": ("report", "check", "replay", "shrink", "bug-report"),
     "Prepare": ("doctor", "list", "new", "cluster", "hosts", "test-driver"),
     "Search the simulation": ("selftest", "soak"),

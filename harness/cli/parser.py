@@ -19,12 +19,14 @@ from quorumquake.harness.config.command_options import (
     CHECK,
     DETAILED_OUTPUT,
     DRAWN_IN_SIMULATION,
+    DRILL,
     EXPLORE,
     FIXED_IN_SIMULATION,
     FUZZ,
     GUARANTEES,
     HISTORY,
     ISOLATION,
+    OF_DRILLS_RUNS,
     OF_RULES,
     OF_TABLES,
     ONLY_FOR_REAL_RUNS,
@@ -248,6 +250,29 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     return load("campaigns.gate").run_gate(file, typed, junit)
 
 
+@cli.command(cls=GroupedCommand)
+@takes(DRILL, OF_DRILLS_RUNS, BINARIES)
+@click.option(
+    "--limit",
+    cls=GroupedOption,
+    heading=Group.CHECKS,
+    metavar="LIMIT",
+    multiple=True,
+    help="Bound for a column, for all failures or for one: 'lost <= 0', 'pd-dies: down < 15s'. May be repeated.",
+)
+@click.option("--dry-run", cls=GroupedOption, heading=Group.OUTPUT, is_flag=True, help="Print the failures and stop.")
+@_JUNIT
+def drill(typed: dict[str, Any], limit: tuple[str, ...], dry_run: bool, junit: Path | None) -> ExitCode:
+    """Measure what each failure costs in money and seconds.
+
+    Stores and PD fail in turn under payments at a fixed rate. A table shows each loss and each outage.
+
+    By default the cluster is simulated, so its seconds are those of a model. The exit code is 1 for an anomaly or a
+    broken limit, and 3 if a row or a limit is unknown, or a failure of --only did not run.
+    """
+    return load("campaigns.drill.command").drill(with_images(typed), limit, junit, dry_run=dry_run)
+
+
 @cli.command("past-bugs")
 @click.argument("names", metavar="[NAME]...", nargs=-1)
 @takes(_OF_RELEASE, OUT, OUTPUT)
@@ -268,10 +293,10 @@ def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None)
 @click.option("--upgrade", metavar="RUNS", help="Also report on these runs, which upgraded a cluster from A to B.")
 @output_file_option("--out", "Write the comparison as an HTML page.")
 def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Path | None) -> ExitCode:
-    """Compare the runs of two releases.
+    """Compare the runs of two releases, or two drills.
 
-    A is the old release and B the new one: a run folder each, or a folder that contains run folders. The exit code is 1
-    if B is worse.
+    A is the old release and B the new one: a run folder each, or a folder that contains run folders. Two folders of
+    `drill` are compared row by row. The exit code is 1 if B is worse.
     """
     return load("campaigns.compare").compare(a, b, typed, out, upgrade)
 
@@ -344,7 +369,7 @@ def convert(**options: Any) -> ExitCode:
 def report(**options: Any) -> ExitCode:
     """Write the HTML report of a run or history, and print its path.
 
-    It also takes the folder of explore or fuzz. Any other folder that contains run folders gets an index of them.
+    It also takes the folder of explore, fuzz or drill. Any other folder with run folders gets an index of them.
     """
     return load("cli.commands").report(**options)
 

@@ -101,6 +101,20 @@ SHORT_HELP: Final = {
         ("--deep", "--only-new", "--known", "--topology", "--junit", "--out"),
         {"--deep": "Also reach compactions, snapshots and garbage collection."},
     ),
+    "drill": ShortHelp(
+        (
+            "drill",
+            "drill --cluster docker --version v8.5.8 --limit 'down < 30s'",
+            "drill --cluster docker --only store-dies --repeat 8",
+        ),
+        ("--cluster", "--version", "--topology", "--only", "--repeat", "--payments", "--limit"),
+        {
+            "--cluster": "Simulated, in Docker, or running at a URL.",
+            "--only": "Failures to measure, such as store-dies.",
+            "--payments": "Payments a second.",
+            "--limit": "Bound for a column, such as 'pd-dies: down < 15s'.",
+        },
+    ),
     "compare": ShortHelp(
         ("compare runs/v8.5.4 runs/v8.5.8", "compare runs/v8.5.4 runs/v8.5.8 --out comparison.html"),
         ("--out", "--known", "--upgrade", "--format"),

@@ -11,6 +11,7 @@ from quorumquake.harness.config.option_table import (
     Group,
     check_option,
     docker_option,
+    fault_option,
     load_option,
     option,
     options_of,
@@ -29,7 +30,9 @@ from quorumquake.harness.config.option_types import (
     text,
     whole_number,
 )
-from quorumquake.harness.config.options import ADVISORY, CLIENT, RUN, SERVERS, Output
+from quorumquake.harness.config.options import ACCESS, ADVISORY, CLIENT, HOSTS, KUBERNETES, RUN, SERVERS, Output
+
+MOST_REPEATS: Final = 100  # of a drill
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -98,6 +101,16 @@ class GuaranteeOptions(Output):
         "none", NAMES, "Promises to test; see 'Test the promises of a payment system' in the manual. [default: all]"
     )
     max_recovery_s: float = check_option("60s", DURATION, "Longest time that the recovery from all faults may take.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class DrillOptions(Output):
+    """What ``quorumquake drill`` has besides the options of a run."""
+
+    only: tuple[str, ...] = fault_option(
+        "all", NAMES, "Failures to measure, such as store-dies,pd-dies. [default: all that the cluster can have]"
+    )
+    repeat: int = option(1, whole_number(1, MOST_REPEATS), "Number of runs, each with the next seed.")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -171,6 +184,24 @@ class DriverTestOptions(Output):
 
 DETAILED_OUTPUT: Final = options_of(DetailedOutput)
 GUARANTEES: Final = options_of(GuaranteeOptions)
+DRILL: Final = options_of(DrillOptions)
+LOAD_OF_DRILL: Final = {name: RUN[name] for name in ("payments", "failure-time", "preload") if name in RUN}
+# The options that can change the figures of a drill, which ``compare`` names, and all that its runs take.
+SHAPING_A_DRILL: Final = (
+    {name: RUN[name] for name in ("cluster", "nodes", "latency", "zones", "round-trips", "client-zone", "api-version")}
+    | {name: RUN[name] for name in ("upgrade-to", "bug", "concurrency", "locks", "commit", "keyspace")}
+    | LOAD_OF_DRILL
+    | CLIENT
+    | SERVERS
+)
+OF_DRILLS_RUNS: Final = (
+    SHAPING_A_DRILL
+    | {name: RUN[name] for name in ("seed", "known", "only-new", "client-anomalies", "out", "no-keep-data")}
+    | ADVISORY
+    | ACCESS
+    | HOSTS
+    | KUBERNETES
+)
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
 OF_RULES: Final = {name: RUN[name] for name in ("record-messages", "broken-rules")}

@@ -97,6 +97,7 @@ class Repeat(msgspec.Struct, frozen=True):
         summary: the reasons in a sentence or two.
         table: None if the run ended without one.
         warnings: whatever else qualifies the verdict, each as a sentence.
+        assumed: what a valid verdict assumes or leaves unchecked, each as a phrase. The headline names it.
     """
 
     seed: int
@@ -109,6 +110,7 @@ class Repeat(msgspec.Struct, frozen=True):
     anomalies: list[str] = []
     warnings: list[str] = []
     took_s: float = 0.0
+    assumed: list[str] = []
 
 
 class LimitOutcome(msgspec.Struct, frozen=True):

@@ -8,7 +8,9 @@ from collections.abc import Callable, Sequence
 from statistics import median
 
 from quorumquake.harness.core.drill_table import FAILURES, Down, Row
-from quorumquake.harness.outcomes.drill import COLUMNS, FailureSummary, Figure, Repeat, Summary
+from quorumquake.harness.core.text import duration
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.outcomes.drill import COLUMNS, FailureSummary, Figure, Repeat, Summary, Unit
 
 
 def figure_of(row: Row, column: str) -> Figure | None:
@@ -83,3 +85,19 @@ def _summarise(rows: Sequence[Row]) -> FailureSummary:
         measured=len(rows) - len(lacking),
         columns={column: summary for column in COLUMNS if (summary := summary_of(rows, column))},
     )
+
+
+def amount_words(amount: float, unit: Unit) -> str:
+    """Format an amount with its unit: ``12.3 s``, ``4.5%``, ``3 transfers``."""
+    if unit == "seconds":
+        return duration(round(amount * SECOND)) if amount else "0 s"
+    return f"{amount * 100:.3g}%" if unit == "share" else f"{amount:,.10g} transfer{'' if amount == 1 else 's'}"
+
+
+def figure_words(figure: Figure, unit: Unit) -> str:
+    """Format a figure with its bounds: ``12.3 s to 12.5 s``, ``at least 30 s``."""
+    least = amount_words(figure.least, unit)
+    if figure.most is None:
+        return f"at least {least}"
+    most = amount_words(figure.most, unit)
+    return most if most == least else f"{least} to {most}" if figure.least else f"at most {most}"

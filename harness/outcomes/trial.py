@@ -14,6 +14,7 @@ from quorumquake.harness.core.reach import Reach
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.run_folder import REPORT
+from quorumquake.harness.outcomes.drill import DrillResult
 
 _VERDICTS: Final[Mapping[int, str]] = {
     ExitCode.VALID: "valid",
@@ -77,6 +78,7 @@ class RunOutcome(msgspec.Struct):
         reported: the broken rules that do not count for the verdict.
         warnings: whatever else qualifies the verdict.
         effort: how hard the run has tested; unset if the trial has no run folder.
+        drill: only if this is no run, but the verdict on the runs of a drill: its table and its limits.
     """
 
     code: ExitCode
@@ -99,6 +101,7 @@ class RunOutcome(msgspec.Struct):
     reported: list[Finding] | msgspec.UnsetType = msgspec.UNSET
     warnings: list[RunWarning] | msgspec.UnsetType = msgspec.UNSET
     effort: Effort | msgspec.UnsetType = msgspec.UNSET
+    drill: DrillResult | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def verdict(self) -> str:

@@ -11,6 +11,7 @@ from quorumquake.harness.campaigns.past_bugs import SCENARIOS
 from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.cli.parser import cli, invoke
 from quorumquake.harness.config.option_types import ISOLATION_LEVELS
+from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import ExitCode
 from tests.support.forked import quorumquake
 
@@ -98,7 +99,7 @@ def test_every_help_has_examples_that_parse_and_name_what_exists(printed, words,
     for given in map(parsed, found):
         assert given.get("workload") in (None, *WORKLOADS)
         assert {given.get("bug"), *given.get("bugs", ())} <= {None, *BUGS}
-        assert set(given.get("only") or ()) <= {*(each.name for each in GUARANTEES), *ISOLATION_LEVELS}
+        assert set(given.get("only") or ()) <= {*(each.name for each in GUARANTEES), *ISOLATION_LEVELS, *FAILURES}
         assert set(given.get("names", ())) <= {file.stem for file in SCENARIOS.iterdir()}
 
 

@@ -27,6 +27,7 @@ ALLOWED = {
     "harness/config/given_options.py": ["deep"],  # copies it to DockerOptions, which is stored
     "nemesis/registry.py": ["deep"],  # the set of faults with the same name
     "harness/cli/parser.py": ["deep", "deep", "upgrade-to"],  # the commands that accept them
+    "harness/config/command_options.py": ["upgrade-to"],  # a drill accepts it
     "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
     "harness/campaigns/gate.py": ["deep", "upgrade-to"],  # gives them to its runs
     "harness/campaigns/rounds/deep_run.py": ["deep"],  # gives it to every round

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorumquake.cluster.facilities import Facilities
-from quorumquake.harness.campaigns.gate import Requirement, unmet
+from quorumquake.harness.campaigns.gate_limits import Requirement, unmet
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.reach import ROWS, Reach

@@ -1,0 +1,108 @@
+"""``quorumquake drill``: measures what each failure costs, as often as the user asks."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping, Sequence
+from contextlib import closing, nullcontext
+from pathlib import Path
+from typing import Any, Final
+
+from quorumquake.harness.campaigns.batch import announce_notes, run_trials, write_for_ci
+from quorumquake.harness.campaigns.drill.limits import DrillLimit
+from quorumquake.harness.campaigns.drill.plan import PlannedDrill, as_outcome
+from quorumquake.harness.campaigns.processes import processes
+from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial
+from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.core.drill_table import table_of
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.text import count, length
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.plan import Plan, plan_run, used_client
+from quorumquake.harness.run.run import Finished, run
+from quorumquake.reports.console import as_json, say, show
+from quorumquake.reports.drill.screen import drill_screen
+from quorumquake.reports.live_runs import LiveRuns
+from quorumquake.reports.progress import LiveLine
+from quorumquake.reports.wording import tested_cluster
+
+_NOT_BEGUN: Final = RunOutcome(
+    ExitCode.UNKNOWN, "", "Unknown: a repeat did not begin", "An earlier repeat may have left the cluster unwell."
+)
+
+
+class _WatchedTrial(RunTrial):
+    """A run that shows its own progress, because it is long and the only one at its time."""
+
+    def run(self, plan: Plan) -> Finished:
+        with closing(LiveLine(plan.spec.time_limit_ns)) as line:
+            return run(plan, line)
+
+
+def drill(typed: Mapping[str, Any], limits: Sequence[str], junit_file: Path | None, *, dry_run: bool) -> ExitCode:
+    """Carry out the repeats of a drill, print its table, and write it as JSON and as a page.
+
+    Raises:
+        UsageError: an option or a limit is wrong.
+        EnvironmentFailure: the cluster does not answer, or the folder cannot be made.
+    """
+    if dry_run and junit_file:
+        raise UsageError("--junit does not go together with --dry-run")
+    as_text = typed.get("format") != "json"
+    with without_engine(say) if dry_run else nullcontext():
+        planned = PlannedDrill(typed, [DrillLimit.read(text) for text in limits])
+        plan = plan_run(planned.first)  # a mistake in the options is reported once, not by every run
+    _announce(planned, plan)
+    if dry_run:
+        show(f"# {plan.spec.command_line()}\n{plan.schedule.describe()}" if as_text else as_json(plan.schedule))
+        return ExitCode.VALID
+    planned.open_folder()
+    outcomes = _simulate(planned) if plan.spec.simulated else _run_in_turn(planned)
+    result = planned.conclude(outcomes)
+    code = write_for_ci(outcomes | {planned.name: as_outcome(result)}, junit_file, result.code)
+    show(drill_screen(result) if as_text else as_json(result))
+    return code
+
+
+def _announce(planned: PlannedDrill, plan: Plan) -> None:
+    spec = plan.spec
+    repeats = f", {count(len(planned.specs), 'repeat')}" if len(planned.specs) > 1 else ""
+    say(f"drill{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}{repeats}")
+    for note in plan.notes:
+        say(note)
+    announce_notes([plan.cluster], [spec])
+    for text in planned.idle_limits():
+        say(f"warning: the limit {text!r} will be unknown, because --only leaves its failure out")
+
+
+def _simulate(planned: PlannedDrill) -> dict[str, RunOutcome]:
+    with LiveRuns(len(planned.specs)) as live, processes(simulated=True) as executor:
+        return run_trials({name: RunTrial(spec) for name, spec in planned.specs.items()}, executor, live.end)
+
+
+def _run_in_turn(planned: PlannedDrill) -> dict[str, RunOutcome]:
+    """Carry out the repeats on real servers. The files are written after each, because all together can take hours."""
+    outcomes = dict.fromkeys(planned.specs, INTERRUPTED_OUTCOME)
+    has_data = False
+    with processes(simulated=False) as executor:
+        for number, (name, spec) in enumerate(planned.specs.items(), start=1):
+            trial = _WatchedTrial(dataclasses.replace(spec, no_keep_data=True) if has_data else spec)
+            outcome = outcomes[name] = run_trials({name: trial}, executor, lambda *_: None)[name]
+            if outcome.code == ExitCode.INTERRUPTED or number == len(outcomes):
+                break
+            say(f"repeat {number} of {len(outcomes)} took {length(round(outcome.took_s * SECOND))}: {outcome.verdict}")
+            if not spec.cluster_choice.new_servers and not _is_left_sound(outcome):
+                say("no further repeat begins, because this one may have left the cluster unwell")
+                return outcomes | dict.fromkeys(list(outcomes)[number:], _NOT_BEGUN)
+            has_data = has_data or bool(outcome.folder and RunFolder(Path(outcome.folder)).data.is_dir())
+            planned.conclude(outcomes)
+    return outcomes
+
+
+def _is_left_sound(outcome: RunOutcome) -> bool:
+    """Return whether a cluster that stays may get the failures again: the run was valid, and no row was unknown."""
+    table = table_of(read_results(RunFolder(Path(outcome.folder)))) if outcome.code == ExitCode.VALID else None
+    return table is not None and all(row.state != "unknown" for row in table.rows)

@@ -1,0 +1,117 @@
+"""The limits on the figures of a drill, such as ``down < 30s``, and whether they hold."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final, Literal, NamedTuple
+
+from quorumquake.harness.config.option_types import DURATION
+from quorumquake.harness.core.drill_table import FAILURES, Row
+from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.outcomes.drill import COLUMNS, FailureSummary, Figure, LimitOutcome, Repeat
+from quorumquake.harness.outcomes.drill_summary import figure_of, figure_words, rows_of
+
+_Verdict = Literal["holds", "broken", "unknown"]
+
+_FORM: Final = re.compile(r"(?:([\w-]+) *: *)?([\w-]+) *(<=?) *(\S+)")
+_BOUNDS: Final = {  # by unit: how a bound is written, and an example
+    "transfers": (r"[0-9]{1,15}", "a number of transfers, such as 10"),
+    "seconds": (r"[0-9.]+(ms|s|m|h)", "a time with its unit, such as 30s or 200ms"),
+    "share": (r"(100|[0-9]{1,2}(\.[0-9]+)?)%", "a percentage, such as 5%"),
+}
+_WORST_FIRST: Final = ("broken", "unknown", "holds")
+_DIGITS: Final = 12  # 7 % is not exactly 7 / 100
+
+
+class _Judged(NamedTuple):
+    """The verdict on one figure. Of two with the same verdict, the one with the greater ``size`` is worse."""
+
+    verdict: _Verdict
+    why: str
+    size: float = 0.0
+
+
+class DrillLimit(NamedTuple):
+    """An upper bound for a column. ``failure`` is empty if it is for all failures."""
+
+    text: str
+    failure: str
+    column: str
+    bound: float
+    is_inclusive: bool
+
+    @staticmethod
+    def read(text: str) -> DrillLimit:
+        """Parse a limit such as ``pd-dies: down < 15s``; raise a UsageError if the text is none."""
+        match = _FORM.fullmatch(text.strip())
+        if match is None:
+            raise UsageError(f"{text!r} is not a limit of a drill, such as 'down < 30s' or 'pd-dies: failed <= 5%'")
+        failure, column, sign, written = match.groups("")
+        where = f"the limit {text!r}: "
+        require_names("failure", filter(None, [failure]), FAILURES, where)
+        require_names("column", [column], COLUMNS, where)
+        unit = COLUMNS[column].unit
+        form, expected = _BOUNDS[unit]
+        if not re.fullmatch(form, written):
+            raise UsageError(f"{where}{column} needs {expected}")
+        if unit == "seconds":
+            bound = DURATION.read(written, f"{where}{column}")
+        else:
+            bound = float(written.removesuffix("%")) / (100 if unit == "share" else 1)
+        if not bound and sign == "<":
+            raise UsageError(f"{where}no figure is below 0; write <= instead of <")
+        return DrillLimit(match[0], failure, column, bound, sign == "<=")
+
+    def judge(self, repeats: Sequence[Repeat], rows: Sequence[FailureSummary], named: Sequence[str]) -> LimitOutcome:
+        """Return whether the limit holds in every repeat.
+
+        A limit for all failures leaves out those that the cluster cannot have, unless the user has ``named`` them.
+        """
+        left_out = [each.failure for each in rows if each.state == "skipped" and each.failure not in named]
+        failures = [self.failure] if self.failure else [each.failure for each in rows if each.failure not in left_out]
+        by_row = {name: _worst([self._judge_row(row) for row in rows_of(repeats, name)]) for name in failures}
+        judged = list(by_row.values()) or [_Judged("unknown", "no failure was measured")]
+        if self.column == "lost" and not self.failure:  # a transfer can also be lost between two failures
+            judged += [self._judge_total(each) for each in repeats]
+        worst = _worst(judged)
+        phrases = [f"at worst, {worst.why}" if worst.verdict == "holds" else worst.why]
+        if not self.failure and failures:
+            others = [name for name, each in by_row.items() if each.verdict == worst.verdict and each is not worst]
+            if others and worst.verdict != "holds":
+                phrases.append(f"{worst.verdict} for {listed(others)}, too")
+            without = f", without {listed(left_out)}, which did not run" if left_out else ""
+            phrases.append(f"it covers {count(len(failures), 'failure')}{without}")
+        verdicts: dict[str, str] = {name: each.verdict for name, each in by_row.items()}
+        return LimitOutcome(self.text, self.column, worst.verdict, "; ".join(phrases), verdicts)
+
+    def _judge_row(self, row: Row) -> _Judged:
+        if row.state != "measured":
+            return _Judged("unknown", f"{row.failure} was not measured: {row.why}")
+        return self._judge_figure(row.failure, figure_of(row, self.column))
+
+    def _judge_total(self, repeat: Repeat) -> _Judged:
+        lost = repeat.table and repeat.table.lost
+        return self._judge_figure("the whole drill", lost and Figure(lost.count, lost.count))
+
+    def _judge_figure(self, subject: str, figure: Figure | None) -> _Judged:
+        if figure is None:
+            return _Judged("unknown", f"{subject} has no figure for {self.column}")
+        words = f"{subject} had {figure_words(figure, COLUMNS[self.column].unit)}"
+        if figure.most is None:
+            words += ", and service did not return while the fault lasted"
+        if self._allows(figure.upper):
+            return _Judged("holds", words, figure.upper)
+        if not self._allows(figure.least):
+            return _Judged("broken", words, figure.least)
+        advice = ", which is too inexact to decide" if figure.most is not None else "; give a longer failure-time"
+        return _Judged("unknown", words + advice, figure.least)
+
+    def _allows(self, value: float) -> bool:
+        value, bound = round(value, _DIGITS), round(self.bound, _DIGITS)
+        return value <= bound if self.is_inclusive else value < bound
+
+
+def _worst(judged: Sequence[_Judged]) -> _Judged:
+    return min(judged, key=lambda each: (_WORST_FIRST.index(each.verdict), -each.size))

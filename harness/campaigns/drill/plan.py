@@ -1,0 +1,114 @@
+"""A drill with its repeats and its limits, from its options to its files. The command and a gate both use it."""
+
+from __future__ import annotations
+
+import dataclasses
+import secrets
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.harness.campaigns.drill.folder import named_in, repeat_of, result_of, settings_in_files
+from quorumquake.harness.campaigns.drill.limits import DrillLimit
+from quorumquake.harness.campaigns.output_files import try_writing
+from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.drill_table import FAILURES
+from quorumquake.harness.core.errors import ExitCode, UsageError, require_names
+from quorumquake.harness.history.run_folder import REPORT, RunFolder, make_latest_beside
+from quorumquake.harness.outcomes.drill import DRILL_RESULT, DrillResult
+from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.run.clusters import offer_of
+from quorumquake.harness.run.plan import spec_of
+from quorumquake.nemesis.registry import ALL, why_unavailable
+from quorumquake.reports.drill.page import write_drill_page
+
+WORKLOAD: Final = "payments"
+_NEED_DISKS: Final = frozenset({ALL, "slow-syncs", "disk-full", "disk-hangs", "pd-disk-hangs"})
+_OF_DISKS: Final = "disk-stall"  # a nemesis that works wherever nodes can have disks
+
+
+class PlannedDrill:
+    """The runs of one drill. Nothing is written before ``open_folder``.
+
+    Args:
+        options: those of the command, by name.
+        limits: what each repeat must keep.
+        release: what it tests, if a gate has several drills.
+
+    Attributes:
+        name: its name among the outcomes of a gate.
+        specs: the run of each repeat, by its name.
+
+    Raises:
+        UsageError: a name or a value is wrong.
+    """
+
+    def __init__(self, options: Mapping[str, Any], limits: Sequence[DrillLimit], release: str = "") -> None:
+        failures = options.get("only", (ALL,))
+        if not failures:
+            raise UsageError("a drill needs at least one failure; leave out `only` for the default list")
+        require_names("failure", failures, [*FAILURES, ALL])
+        of_runs = {name: value for name, value in options.items() if name in OF_DRILLS_RUNS} | {"drill": failures}
+        seed = of_runs.setdefault("seed", secrets.randbits(32))
+        if _can_add_disks(spec_of(WORKLOAD, of_runs, {})):
+            of_runs["disks"] = True
+        self.name = ", ".join(filter(None, ("drill", release)))
+        self.limits = limits
+        self.specs = {
+            f"{self.name}, seed {each}": spec_of(WORKLOAD, of_runs | {"seed": each}, {})
+            for each in range(seed, seed + options.get("repeat", 1))
+        }
+        self.first = next(iter(self.specs.values()))
+        self._of_files = settings_in_files(self.first)
+        self._folder = Path()
+
+    def idle_limits(self) -> list[str]:
+        """Return the limits on failures that the user has not chosen. They will be unknown."""
+        named = named_in(self.first)
+        is_open = ALL in (self.first.drill or ())
+        return [each.text for each in self.limits if each.failure and each.failure not in named and not is_open]
+
+    def open_folder(self) -> Path:
+        """Create the folder of the drill, and let the runs record into it."""
+        self._folder = RunFolder.create(Path(self.first.out), "drill", f"seed{self.first.seed}").path
+        self.specs = {name: dataclasses.replace(spec, out=str(self._folder)) for name, spec in self.specs.items()}
+        return self._folder
+
+    def conclude(self, outcomes: Mapping[str, RunOutcome], notes: Sequence[str] = ()) -> DrillResult:
+        """Judge the repeats that are among these outcomes, and write ``drill.json`` and the page."""
+        ended = [(spec.seed, outcomes[name]) for name, spec in self.specs.items() if name in outcomes]
+        repeats = [repeat_of(seed, outcome, self._folder) for seed, outcome in ended]
+        result = result_of(self.first, repeats, self._folder / REPORT, self.limits, self._of_files)
+        result = msgspec.structs.replace(result, notes=list(notes))
+
+        def write() -> None:
+            RunFolder.write_json(self._folder / DRILL_RESULT, result)
+            make_latest_beside(self._folder)
+            write_drill_page(result, Path(result.page))
+
+        return msgspec.structs.replace(result, code=try_writing(write, result.code))
+
+
+def _can_add_disks(spec: RunSpec) -> bool:
+    """Return whether a failure needs disks, and the nodes of this new cluster can get them."""
+    if spec.docker is None or _NEED_DISKS.isdisjoint(spec.drill or ()):
+        return False
+    return not why_unavailable(_OF_DISKS, *offer_of(spec, prepared_for=(_OF_DISKS,)))
+
+
+def as_outcome(result: DrillResult) -> RunOutcome:
+    """Return the table of a drill as an entry beside the outcomes of runs."""
+    unmet = [each for each in result.limits if each.verdict != "holds"]
+    reasons = {each.text: f"{each.text}, but {each.why}" for each in unmet}
+    has_anomaly = any(each.code == ExitCode.ANOMALY for each in result.repeats)
+    return RunOutcome(
+        result.code,
+        result.folder,
+        result.headline,
+        ". ".join(reasons.values()) or result.headline,
+        broken_limits=[reasons[each.text] for each in unmet if each.verdict == "broken" and not has_anomaly],
+        drill=result,
+    )

@@ -1,0 +1,122 @@
+"""What a gate asks of valid runs: limits on their measures, and events that they must reach."""
+
+from __future__ import annotations
+
+import operator
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+
+from quorumquake.checkers.run.reads import READ_MEASURES
+from quorumquake.harness.config.option_types import DURATION
+from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
+from quorumquake.harness.core.reach import ROWS, Reach, total_reach
+from quorumquake.harness.core.text import upper_first
+from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.reports.reach import row_name
+from quorumquake.reports.statistics import BACKUP_LAG
+
+MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", "throughput", BACKUP_LAG)
+
+
+class GateLimit(NamedTuple):
+    """A limit for a measure of a run."""
+
+    text: str
+    measure: str
+    holds: Callable[[float, float], bool]
+    value: float
+
+    @staticmethod
+    def read(text: str) -> GateLimit:
+        """Parse a limit such as ``p99 < 200ms``; raise a UsageError if the text is no limit."""
+        match = re.fullmatch(r"\s*([\w-]+)\s*([<>])\s*(\S+)\s*", text)
+        if match is None or match[1] not in (*MEASURES, *READ_MEASURES):
+            names = ", ".join([*MEASURES, "staleness", "read-p99", "stale-read-p99 and the like"])
+            raise UsageError(f"{text!r} is not a limit such as 'p99 < 200ms'; there are limits for {names}")
+        holds = operator.lt if match[2] == "<" else operator.gt
+        if match[1] != "throughput":
+            return GateLimit(text, match[1], holds, DURATION.read(match[3], f"the limit of {match[1]}"))
+        try:
+            return GateLimit(text, match[1], holds, float(match[3]))
+        except ValueError:
+            raise UsageError(f"{text!r}: the limit of throughput is a number of operations in a second") from None
+
+
+class Requirement(NamedTuple):
+    """How often a gate's runs must reach an event of the reach table, such as flushes. With fewer, it is unknown."""
+
+    row: str
+    least: int
+
+    @staticmethod
+    def read(text: str) -> Requirement:
+        """Read ``flushes`` or ``flushes >= 10``; raise a UsageError if it is neither."""
+        match = re.fullmatch(r"([\w -]+?) *(?:>= *([1-9][0-9]{0,17}))?", text.strip())
+        if match is None:
+            raise UsageError(f"require has {text!r}: write a row such as 'flushes', or 'flushes >= 10'")
+        row = match[1].replace(" ", "-")
+        if row not in ROWS:
+            raise unknown_name("row", row, ROWS)
+        return Requirement(row, int(match[2] or 1))
+
+    def shortfall(self, reach: Reach) -> str:
+        """Return a message if ``reach`` counts the required event too seldom or did not measure it; else empty."""
+        found = reach.counts.get(self.row)
+        if found is None:
+            return f"{row_name(self.row)}: not measured ({reach.why or 'the cluster has no metrics'})"
+        return f"{row_name(self.row)}: {found:,} seen, {self.least:,} required" if found < self.least else ""
+
+
+def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutcome]]) -> dict[str, RunOutcome]:
+    """Return an "unknown" outcome for each release whose runs had too few required events, such as flushes.
+
+    ``groups`` has the runs by release. The keys of the result are ``require, RELEASE``.
+    """
+    found: dict[str, RunOutcome] = {}
+    for release, outcomes in groups.items():
+        reach = total_reach(each.reach for each in outcomes if each.reach)
+        if missing := [words for each in required if (words := each.shortfall(reach))]:
+            found[", ".join(filter(None, ("require", release)))] = RunOutcome(
+                ExitCode.UNKNOWN,
+                "",
+                "Unknown: the runs did not reach what the gate requires",
+                f"{upper_first('; '.join(missing))}.",
+                missing=missing,
+            )
+    return found
+
+
+def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
+    """Return a run's outcome after checking it against performance limits such as ``p99 < 200ms``.
+
+    A valid outcome fails if a limit is broken, and becomes unknown if a limit on reads or backups was not measured.
+
+    Known anomalies excuse no broken limit.
+    """
+    broken = [
+        f"{each.text}, but it was {outcome.measures[each.measure]:.3g}{'' if each.measure == 'throughput' else ' s'}"
+        for each in limits
+        if each.measure in outcome.measures and not each.holds(outcome.measures[each.measure], each.value)
+    ]
+    idle = [
+        each for each in limits if each.measure in (*READ_MEASURES, BACKUP_LAG) and each.measure not in outcome.measures
+    ]
+    if outcome.code == ExitCode.VALID and idle and not broken:
+        no_read = "no such read was measured; see --read-from and --zones"
+        lack = "the run had no --backups" if idle[0].measure == BACKUP_LAG else no_read
+        summary = f"{idle[0].text}, but {lack}"
+        return msgspec.structs.replace(
+            outcome, code=ExitCode.UNKNOWN, headline="A limit was not tested", summary=summary
+        )
+    if outcome.code != ExitCode.VALID or not broken:
+        return outcome
+    return msgspec.structs.replace(
+        outcome,
+        code=ExitCode.ANOMALY,
+        headline="A limit was broken",
+        summary="; ".join(broken),
+        broken_limits=broken,
+    )

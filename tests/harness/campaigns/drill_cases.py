@@ -1,0 +1,37 @@
+"""Made-up drills."""
+
+from pathlib import Path
+
+from quorumquake.harness.campaigns.drill.folder import result_of
+from quorumquake.harness.campaigns.drill.limits import DrillLimit
+from quorumquake.harness.core.drill_table import Down, Row, Seconds, Service, Table, Transfers
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.outcomes.drill import Repeat
+from quorumquake.harness.outcomes.trial import verdict_of
+from quorumquake.harness.run.plan import make_spec
+
+SKIPPED = Row("disk-full", "skipped", "it needs disks")
+SPOILT = Row("pd-dies", "unknown", "the cluster had not recovered")
+
+
+def row(failure="store-dies", down=(10, 10.5), state="failover", lost=0, **changes):
+    fields = {
+        "lasted": 40.0,
+        "lost": Transfers(lost, 7 * lost),
+        "in_doubt": Transfers(3, 20),
+        "down": Down(state, Seconds(*down)),
+        "reads_down": Down("none", Seconds(0, 0.3)),
+        "service": Service(100, 7, 0, 0.01, 0.2),
+        "whole_again": Seconds(4, 4.5),
+    }
+    return Row(failure, "measured", **fields | changes)
+
+
+def repeat(*rows, code=ExitCode.VALID, lost=0, payments=20.0, anomalies=()):
+    table = Table(payments, list(rows), lost=None if lost is None else Transfers(lost))
+    return Repeat(1, "", code, verdict_of(code), f"the run is {verdict_of(code)}", "", table, list(anomalies))
+
+
+def drill(*repeats, limits=(), only="all", **options):
+    spec = make_spec("payments", drill=only, seed=1, **options)
+    return result_of(spec, repeats, Path("report.html"), [DrillLimit.read(text) for text in limits], {})
