@@ -55,6 +55,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         message_recorder: the relay between the stores, if the run has one.
         backup_folder: after ``start``, the folder that all stores share, if the run has backups.
         holdings: measures the stores, if they were made for this run.
+        preload: after ``start``, fills the cluster. It takes the workload's split keys, and a file for errors.
         lookout: after ``start``, opens the watch of a drill, if the cluster is a TiKV that can have faults.
     """
 
@@ -80,6 +81,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     message_recorder: RecordsMessages | None = None
     backup_folder: BackupFolder | None = None
     holdings: Holdings | None = None
+    preload: Callable[[Sequence[bytes], OnStep, BinaryIO], Coroutine[Any, Any, None]] | None = None
     lookout: OpenLookout | None = None
 
 

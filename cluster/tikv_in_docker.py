@@ -66,6 +66,7 @@ from quorumquake.cluster.tikv.leases import why_no_drift
 from quorumquake.cluster.tikv.live_settings import StoreSettings
 from quorumquake.cluster.tikv.membership import StoreMembership
 from quorumquake.cluster.tikv.outages import TikvOutages
+from quorumquake.cluster.tikv.preload import Preloader
 from quorumquake.cluster.tikv.raft_relay import RaftRelay
 from quorumquake.cluster.tikv.refused_settings import refusal_in
 from quorumquake.cluster.tikv.region_orders import PdOrders
@@ -154,6 +155,7 @@ class DockerCluster(TikvCluster):
         self.zoned: ZonedCluster | None = None
         self.failpoints = StoreFailpoints(self.servers, self._logs.read)
         self.needs_failpoints = False
+        self.preloader = Preloader(self)
         self.relay = RaftRelay()
         self.needs_relay = False
         self.keeps_drift = False
@@ -365,6 +367,7 @@ class DockerCluster(TikvCluster):
             backup_folder=self.backups.paths,
             postpone_stop=self.postpone_stop,
             holdings=holdings if self._origin == "for a run" else None,
+            preload=self.preloader.fill,
             save_data=save if self._origin == "for a run" else None,
         )
 
@@ -407,6 +410,7 @@ class DockerCluster(TikvCluster):
 
     async def _create(self, on_step: OnStep) -> None:
         layout = self.layout
+        await self.preloader.require_space(self._disk_folder if self.disks else partial(locality.root_of, self._engine))
         on_step("looking for the images, and pulling missing ones")
         tags = ("", self.upgrades.tag) if self.upgrades else ("",)
         images = [layout.image(role, tag) for tag in tags for role in PROGRAMS]
@@ -441,7 +445,7 @@ class DockerCluster(TikvCluster):
         add_proxy = None
         if self.needs_relay and host.role == "tikv":
             add_proxy = partial(self.relay.add_store_proxy, host, [pd.address for pd in self.layout.pds])
-        await host.create(CONFIG, config, disk_size(host.role, config), add_proxy)
+        await host.create(CONFIG, config, disk_size(host.role, config, self.preloader.preload.size), add_proxy)
         await self._furnish(host.name)
 
     async def _furnish(self, node: str) -> None:

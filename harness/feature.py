@@ -254,6 +254,9 @@ class Feature:
         """Return the operations of a phase. A later feature wraps what the earlier ones have returned."""
         return generator
 
+    async def before_set_up(self, split_keys: Sequence[bytes]) -> None:
+        """Change a real cluster that serves, before the clients connect. The workload's regions begin at these keys."""
+
     async def judge_start(self, clock: Clock, record: Callable[[Op], Op]) -> None:
         """Record operations on a cluster whose regions did not get ready. No phase follows; ``join`` is ignored."""
 

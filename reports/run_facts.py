@@ -36,6 +36,7 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
         DATE: _date(folder),
         "service": str(about.get("service", "")),
         "cluster": f"simulated, {count(len(stores), 'store')}" if simulated else _real_cluster(about, len(stores)),
+        "preload": str(about.get("preload", "")),
         "database": f"{about['server']} at {about.get('url')}" if "server" in about else "",
         "isolation": str(about.get("isolation", "")),
         "versions": ", ".join(f"{name} {str(version).lstrip('v')}" for name, version in programs.items() if version),

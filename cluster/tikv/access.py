@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from quorumquake.harness.config.options import RunOptions
 
 MOUNTED: Final = Path("/var/lib/quorumquake-tls")  # the client's secret, in the Job of a run on Kubernetes
+PRELOAD_START: Final = b"\xffpreload/"  # after all keys of a run, and after the end of its sweep of locks
 
 
 @dataclass(frozen=True)
@@ -27,7 +28,7 @@ class Access:
     The first three are paths. Only paths are passed on or recorded, never the content of the files. ``zone`` is
     that of the clients, whose replicas client-go prefers. ``names`` has name and address of each server whose name
     only its own network knows; its certificate is still checked against the name. With ``raw``, clients use RawKV,
-    and make no transactional call.
+    and make no transactional call. With ``has_preload``, the run leaves the keys from ``PRELOAD_START`` on alone.
     """
 
     cacert: str = ""
@@ -37,6 +38,7 @@ class Access:
     zone: str = ""
     names: tuple[tuple[str, str], ...] = ()
     raw: bool = False
+    has_preload: bool = False
 
     @staticmethod
     def of(spec: RunOptions) -> Access:
@@ -46,7 +48,14 @@ class Access:
             files = (str(MOUNTED / name) for name in ("ca.crt", "tls.crt", "tls.key"))
             return Access(*files, keyspace=spec.keyspace, raw=spec.uses_raw)
         keyspace = spec.keyspace or ("DEFAULT" if spec.api_version == 2 else "")
-        return Access(spec.cacert, spec.cert, spec.key, keyspace, zone, raw=spec.uses_raw)
+        return Access(
+            spec.cacert, spec.cert, spec.key, keyspace, zone, raw=spec.uses_raw, has_preload=bool(spec.preload)
+        )
+
+    @property
+    def end_key(self) -> bytes:
+        """The key at which the harness stops when it goes through all regions; empty for the end of all keys."""
+        return PRELOAD_START if self.has_preload else b""
 
     def knowing(self, names: Iterable[tuple[str, str]]) -> Access:
         """Return a copy that keeps the ``(host name, address)`` pairs whose name cannot be resolved. It may block."""
@@ -65,7 +74,8 @@ class Access:
 
     def words(self) -> list[str]:
         """Return the options as words of a command line."""
-        words = [f"--{name}={value}" for name, value in asdict(replace(self, names=())).items() if value]
+        options = asdict(replace(self, names=(), has_preload=False))
+        words = [f"--{name}={value}" for name, value in options.items() if value]
         return words + [f"--name={name}={address}" for name, address in self.names]
 
     def url(self, address: str, path: str = "") -> str:

@@ -29,9 +29,15 @@ def with_reserve(config: bytes) -> bytes:
     return _NO_RESERVE.sub(_OUR_RESERVE, config)
 
 
-def disk_size(role: str, config: bytes) -> DiskSize:
+def room_for(preloaded: int) -> int:
+    """Return the bytes that a store needs for so many of a preload. PD avoids a store that is nearly full."""
+    return preloaded * 3 // 2
+
+
+def disk_size(role: str, config: bytes, preloaded: int = 0) -> DiskSize:
     """Return the disk size and the reserved space, in bytes, for a server with this TOML configuration.
 
+    A store also gets room for ``preloaded`` bytes, unless it has a capacity.
     An unreadable setting counts as its default, because the server itself reports the mistake.
     """
     settings: dict[str, Any] = {}
@@ -41,7 +47,8 @@ def disk_size(role: str, config: bytes) -> DiskSize:
         return DiskSize((_bytes_at(settings, "quota-backend-bytes") or _ROOM) + _GB, 0)  # and etcd's log
     reserve = _bytes_at(settings, "storage", "reserve-space")
     reserve = _DEFAULT_RESERVE if reserve is None else reserve
-    size = max(_bytes_at(settings, "raftstore", "capacity") or _ROOM + 2 * reserve, 2 * reserve, _SMALLEST)
+    room = _ROOM + room_for(preloaded)
+    size = max(_bytes_at(settings, "raftstore", "capacity") or room + 2 * reserve, 2 * reserve, _SMALLEST)
     return DiskSize(size, reserve and max(reserve, size // 20))  # TiKV reserves at least 5 %, or nothing
 
 

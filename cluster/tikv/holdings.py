@@ -57,12 +57,16 @@ _IMPORT_FILE: Final = re.compile(r"[0-9a-f-]{36}_(\d+)_(\d+)_(\d+)_[a-z]+_2\.sst
 
 
 class _Store(NamedTuple):
-    """A store with the epoch of each region of which PD lists a replica on it, as (version, conf_ver)."""
+    """A store with the epoch of each region of which PD lists a replica on it, as (version, conf_ver).
+
+    Of the replicas of preloaded regions, it has only the number.
+    """
 
     node: str
     url: str
     epochs: Mapping[int, tuple[int, int]]
     version: str
+    preloaded: int = 0
 
 
 class StoreHoldings:
@@ -107,29 +111,31 @@ class StoreHoldings:
     async def read(self, time_ns: int, nodes: Collection[str] | None, suspects: Collection[str]) -> list[Reading]:
         """Read these stores, or all that are up. Return nothing if PD does not answer.
 
-        The readings of the ``suspects`` also name their removed replicas, which takes many requests.
+        The readings of the ``suspects`` also name their removed replicas, which takes many requests. With a
+        preload they do not, because its replicas would seem to be removed ones.
         """
         try:
             infos, regions = await self._api.stores(), await self._api.regions()
+            idle = (await self._api.preloaded()).replicas
         except PdError:
             return []
-        digest = zlib.crc32(repr([(each.id, each.epoch) for each in regions]).encode())
-        stores = [self._store(each, regions) for each in infos if each.state == "Up" and each.status_address]
+        digest = zlib.crc32(repr([*((each.id, each.epoch) for each in regions), *idle.items()]).encode())
+        stores = [self._store(each, regions, idle) for each in infos if each.state == "Up" and each.status_address]
         highest = max((each.id for each in regions), default=0)
         async with self._api.access.http_client(_PAGE_S) as client:
 
             async def read_one(store: _Store) -> Reading:
                 reading = await self._read(client, store, Reading(time_ns, store.node, regions=digest))
-                if store.node in suspects and (surplus := reading.held.get(leaks.REPLICAS, 0)) > 0:
+                if store.node in suspects and not idle and (surplus := reading.held.get(leaks.REPLICAS, 0)) > 0:
                     reading.named[leaks.REPLICAS] = await _removed_replicas(client, store, highest, surplus)
                 return reading
 
             return await asyncio.gather(*(read_one(each) for each in stores if nodes is None or each.node in nodes))
 
-    def _store(self, info: StoreInfo, regions: Sequence[PdRegion]) -> _Store:
+    def _store(self, info: StoreInfo, regions: Sequence[PdRegion], idle: Mapping[int, int]) -> _Store:
         url = self._api.access.url(reachable_status_address(info.address, info.status_address), "")
         epochs = {each.id: each.epoch for each in regions if info.id in each.stores}
-        return _Store(self._name_at(info.address), url, epochs, info.version)
+        return _Store(self._name_at(info.address), url, epochs, info.version, idle.get(info.id, 0))
 
     async def _pid_of(self, node: str) -> int:
         return (await self._hosts[node].state()).pid if self._shares_machine and node in self._hosts else 0
@@ -138,7 +144,7 @@ class StoreHoldings:
         if (page := await fetch_page(client, f"{store.url}/metrics", _PAGE_S, may_compress=False)) is None:
             empty.unseen.update(dict.fromkeys(HOLDINGS, "the store did not answer"))
             return empty
-        reading = gauges_in(page.decode(errors="replace"), empty, len(store.epochs), store.version)
+        reading = gauges_in(page.decode(errors="replace"), empty, len(store.epochs) + store.preloaded, store.version)
         pid = await self._pid_of(store.node)
         for holding, folder in ((leaks.SNAPSHOT_FILES, "snap"), (leaks.IMPORT_FILES, "import")):
             try:

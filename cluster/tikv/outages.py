@@ -110,7 +110,8 @@ class TikvOutages:
 
     async def _count_replicas(self, node: str) -> int:
         ids = {store.id for store in await self._api.stores() if self._servers.name_at(store.address) == node}
-        return sum(not ids.isdisjoint(region.stores) for region in await self._api.regions())
+        idle = sum(number for store, number in (await self._api.preloaded()).replicas.items() if store in ids)
+        return idle + sum(not ids.isdisjoint(region.stores) for region in await self._api.regions())
 
     async def _remove_member(self, node: str) -> None:
         async def is_removed() -> bool:

@@ -28,6 +28,7 @@ T = TypeVar("T")
 
 _OWN_SAFE_POINT: Final = ("keyspace_level", "keyspace_level_gc", "v2")  # in a keyspace's config, by version of PD
 _REFUSED_ORDER: Final = re.compile("failed to add operator|has abnormal peer|operator not found")
+_MOST_REGIONS: Final = 10_000
 _EVICT: Final = "evict-leader-scheduler"
 
 
@@ -114,6 +115,13 @@ class MemberInfo(msgspec.Struct, frozen=True):
     healthy: bool
 
 
+class Preloaded(msgspec.Struct, frozen=True):
+    """How many leaders and replicas of preloaded regions each store has, by its id."""
+
+    leaders: dict[int, int] = {}
+    replicas: dict[int, int] = {}
+
+
 async def until_pd(ask: Callable[[], Awaitable[T]], holds: Callable[[T], bool], limit_s: float) -> T | None:
     """Ask PD repeatedly until ``holds`` accepts its answer; return the last answer.
 
@@ -152,8 +160,8 @@ class PdApi:
         self._key_prefix = None if access.keyspace else b""
 
     def use_keys_of(self, access: Access) -> None:
-        """Encode keys from now on as clients do that have the ``keyspace`` and the ``raw`` mode of ``access``."""
-        self.access = replace(self.access, keyspace=access.keyspace, raw=access.raw)
+        """Encode keys from now on as clients do that have the ``keyspace``, ``raw`` mode and preload of ``access``."""
+        self.access = replace(self.access, keyspace=access.keyspace, raw=access.raw, has_preload=access.has_preload)
         self._key_prefix = None if access.keyspace else b""
 
     async def close(self) -> None:
@@ -232,10 +240,22 @@ class PdApi:
         return _store(await self._ask("GET", f"/store/{store_id}"), self.location_keys)
 
     async def regions(self) -> list[PdRegion]:
-        """Return all regions in the order of their keys."""
+        """Return all regions in the order of their keys, but no preloaded ones, of which there may be thousands."""
         await self.key_prefix()
-        found = await self._ask("GET", "/regions")
+        path = "/regions"
+        if self.access.has_preload:
+            path = f"/regions/key?end_key={quote(self.encode(self.access.end_key), safe='')}&limit={_MOST_REGIONS}"
+        found = await self._ask("GET", path)
         return sorted((region_from(entry) for entry in found.get("regions") or ()), key=lambda region: region.start)
+
+    async def preloaded(self) -> Preloaded:
+        """Let PD count what ``regions`` leaves out."""
+        if not self.access.has_preload:
+            return Preloaded()
+        await self.key_prefix()
+        found = await self._ask("GET", f"/stats/region?start_key={quote(self.encode(self.access.end_key), safe='')}")
+        tables = (found.get(name) or {} for name in ("store_leader_count", "store_peer_count"))
+        return Preloaded(*({int(store): number for store, number in sorted(each.items())} for each in tables))
 
     async def regions_and_neighbours(self) -> list[PdRegion]:
         """Return all regions. A subclass that limits ``regions`` to a key range includes the adjacent ones here."""
@@ -354,6 +374,14 @@ class PdApi:
     async def merge(self, source: int, target: int) -> None:
         """Merge a region into its neighbour ``target``."""
         await self._operator({"name": "merge-region", "source_region_id": source, "target_region_id": target})
+
+    async def forbid_merges(self, start: bytes) -> None:
+        """Keep PD from merging the regions from this key on."""
+        await self.key_prefix()
+        labels = [{"key": "merge_option", "value": "deny"}]
+        keys = [{"start_key": self.encode(start).hex(), "end_key": ""}]
+        rule = {"id": "quorumquake/no-merges", "labels": labels, "rule_type": "key-range", "data": keys}
+        await self._ask("POST", "/config/region-label/rule", rule)
 
     async def moving_regions(self) -> set[int]:
         """Return the ids of the regions that PD is changing now, by an order or by one of its schedulers."""

@@ -107,7 +107,7 @@ class TikvProbes:
     async def routes(self, member: str) -> list[Route] | str:
         """Return the regions; only PD's leader gives them. After a split, they can have a gap for a while."""
         start, end = self._cluster.keys
-        reply = await self._ask_member("routes", member, _CALL_S, start=start, end=end)
+        reply = await self._ask_member("routes", member, _CALL_S, start=start, end=end or self._cluster.access.end_key)
         self._note_stores(reply.stores)
         return _error_of(reply) or [self._route_of(region) for region in reply.regions]
 

@@ -157,7 +157,10 @@ class NodeUpgrades:
         """Count the regions that a store leads; with ``movable`` only those that another store could lead."""
         stores = {each.id for each in await self._api.stores() if each.address == node.host_port}
         led = [region for region in await self._api.regions() if region.leader in stores]
-        return sum(len(region.stores) > 1 or not movable for region in led)
+        idle = sum(number for store, number in (await self._api.preloaded()).leaders.items() if store in stores)
+        if idle and movable and await self._api.replicas() == 1:
+            idle = 0
+        return idle + sum(len(region.stores) > 1 or not movable for region in led)
 
     async def _resign(self, name: str) -> None:
         """Let another member of PD lead, if there is one."""
@@ -174,7 +177,7 @@ class NodeUpgrades:
         if store is None:
             raise EnvironmentFailure(f"PD does not know {node.name}")
         if len(stores) == 1:
-            yield len(await self._api.regions())
+            yield len(await self._api.regions()) + (await self._api.preloaded()).leaders.get(store, 0)
             return
 
         async def is_free() -> bool:

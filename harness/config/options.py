@@ -59,6 +59,7 @@ from quorumquake.harness.config.option_types import (
     text,
     whole_number,
 )
+from quorumquake.harness.config.preload import PRELOAD
 from quorumquake.harness.config.small_limits import LIMIT_NAMES, SMALL_LIMITS
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
@@ -241,6 +242,13 @@ class RunOptions:
         None,
         whole_number(1, 2),
         "API version of the stores. [default: as in --kv-config, else 1]",
+        needs=DOCKER,
+        off=None,
+    )
+    preload: str | None = cluster_option(
+        None,
+        PRELOAD,
+        "Fill the cluster with data and regions that get no requests: 2G, 2000-regions, or both with a comma.",
         needs=DOCKER,
         off=None,
     )

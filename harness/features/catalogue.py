@@ -30,6 +30,7 @@ from quorumquake.harness.features.library_blame import LibraryBlame
 from quorumquake.harness.features.message_recording import MessageRecording
 from quorumquake.harness.features.other_system import OtherSystem
 from quorumquake.harness.features.payment_rate import PaymentRate
+from quorumquake.harness.features.preload import Preloading
 from quorumquake.harness.features.pruning import Pruning
 from quorumquake.harness.features.reach import ReachWatch
 from quorumquake.harness.features.request_tracing import RequestTracing
@@ -60,6 +61,7 @@ FEATURES: list[type[Feature]] = [
     FailFast,
     GiveUp,  # it must see the end of all that belongs to the main phase
     Pruning,
+    Preloading,
     PaymentRate,  # after Deep, whose default rate it replaces
     KeptDataSection,
     OtherSystem,

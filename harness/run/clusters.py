@@ -23,10 +23,12 @@ from quorumquake.cluster.tikv.access_check import ONLY_RAW_KEYS
 from quorumquake.cluster.tikv.clients.library import require_access
 from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
 from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup
 from quorumquake.harness.config.option_table import RUNNING
 from quorumquake.harness.config.option_types import MIXED, NONE
 from quorumquake.harness.config.options import UNNAMED_HOSTS, DockerOptions, RunOptions
+from quorumquake.harness.config.preload import Preload
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
@@ -170,6 +172,9 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
         if Setup.BACKUP_FOLDER in _setups_of_checks(options):
             cluster.backups.enable(shares_machine=cluster.shares_machine)
         cluster.memory.joining = int(needs_setup(options.nemesis, Setup.JOINING_STORE))
+        if options.preload:
+            settings, replicas = cluster.setup.settings_of_stores(), min(replicas_of(servers), servers.kv)
+            cluster.memory.preloaded = cluster.preloader.plan(Preload.of(options.preload), settings, replicas)
         if options.uses_library and not options.uses_raw and cluster.setup.serves_only_raw_keys():
             raise UsageError(f"{servers.files_of('tikv')} {ONLY_RAW_KEYS}")
     cluster.api.use_keys_of(Access.of(options))

@@ -233,6 +233,8 @@ class LiveRun:
             raise
         if self._spec.uses_library:
             require_modes(self._cluster.describe(), required_modes(self._run.features, self._workload))
+        for feature in self.features:
+            await feature.before_set_up(splits)
         step("starting the client processes")
         facilities = facilities_of(self._cluster)
         if facilities.recipe:

@@ -90,6 +90,11 @@ def limits_of_containers(engine: Engine) -> MachineLimits:
     return MachineLimits(open_files, free, size)
 
 
+def root_of(engine: Engine) -> Path | None:
+    """Return the folder of this machine in which an engine keeps its volumes; None if it has none here. Blocks."""
+    return Path(engine.info.get("DockerRootDir", "/")) if shares_machine(engine) else None
+
+
 def _starts_containers_here(engine: Engine) -> bool:
     """Start a container, and look for it among the processes of this machine."""
     with probe_container(engine) as (container, pid), contextlib.suppress(OSError):

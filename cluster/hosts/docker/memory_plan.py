@@ -23,20 +23,24 @@ _announced: set[str] = set()  # a campaign creates many clusters in one process
 
 
 class MemoryNeed(NamedTuple):
-    """The number of all nodes and of the stores among them, and the bytes of debug information in each store."""
+    """The number of all nodes and of the stores among them, and the bytes of debug information in each store.
+
+    ``preloaded`` has the bytes that all stores together need for the regions of ``--preload``.
+    """
 
     nodes: int
     stores: int
     debug_info: int = 0
+    preloaded: int = 0
 
     @property
     def total(self) -> int:
         """The bytes that all nodes need."""
-        return self.nodes * PER_NODE + self.stores * self.debug_info
+        return self.nodes * PER_NODE + self.stores * self.debug_info + self.preloaded
 
     def with_more_stores(self, count: int) -> MemoryNeed:
         """Return the need after so many stores have joined."""
-        return MemoryNeed(self.nodes + count, self.stores + count, self.debug_info)
+        return self._replace(nodes=self.nodes + count, stores=self.stores + count)
 
     def fits_well(self, room: Room | None) -> bool:
         """Return whether the nodes leave enough for the harness, and for a store that joins."""
@@ -55,10 +59,12 @@ class MemoryPlan:
 
     Attributes:
         joining: how many stores will join during the run.
+        preloaded: see ``MemoryNeed``.
     """
 
     def __init__(self, engine: Engine, cluster: str, program: str, wish: str | None, *, shares_machine: bool) -> None:
         self.joining = 0
+        self.preloaded = 0
         self._engine = engine
         self._cluster = cluster
         self._program = program
@@ -74,7 +80,7 @@ class MemoryPlan:
         ``stores`` has the image of each store, and ``later`` those of an upgrade. All of them must exist.
         """
         images = list(dict.fromkeys((*stores, *later)))
-        need = MemoryNeed(nodes, len(stores), await asyncio.to_thread(max, map(self._size_of, images)))
+        need = MemoryNeed(nodes, len(stores), await asyncio.to_thread(max, map(self._size_of, images)), self.preloaded)
         self._drops = False
         if why := await asyncio.to_thread(self._why_drop, need):
             on_step("preparing an image without debug information")
@@ -146,6 +152,8 @@ class MemoryPlan:
         if need.debug_info:
             advice = f"each store loads {amount(need.debug_info)} of debug information, so "
             advice += "give --debug-info drop" if self._wish == "keep" else "choose fewer with --kv"
+        if need.preloaded:
+            advice += f", or fewer regions with --preload, which take {amount(need.preloaded)}"
         free = f"only {amount(room.free)} are free {room.where}"
         return f"{nodes} need about {amount(need.total)} of memory, but {free}: {advice}"
 

@@ -52,6 +52,7 @@ class GoStores(DriverStores):
     ) -> None:
         self._is_pinned = not command
         program = command or [str(build_program())]
+        self.end_key = access.end_key
         options = Access(zone=access.zone, names=access.names).words()  # ``hello`` has the others
         super().__init__([*program, *options, *trace_options, *routes], addresses, txn_timeout_s, access)
 
@@ -68,6 +69,10 @@ class GoStores(DriverStores):
 
 class GoStore(DriverStore):
     """A client with its own connections and region cache. See ``cluster.api.Store``."""
+
+    @property
+    def _end_key(self) -> bytes:
+        return cast("GoStores", self.stores).end_key
 
     def request(
         self, op: str, txn: int = 0, timeout_s: float = CALL_TIMEOUT_S, kind: type[Request] = Request, **fields: Any
@@ -99,7 +104,7 @@ class GoStore(DriverStore):
 
         Return the safe point in force.
         """
-        return (await self.ask("collect-garbage", ts=safe_point)).safe_point
+        return (await self.ask("collect-garbage", ts=safe_point, end=self._end_key)).safe_point
 
     async def count_old_versions(self, keys: Sequence[bytes], safe_point: int) -> int:
         """Count the versions of these keys that no snapshot at or after ``safe_point`` shows."""
@@ -107,7 +112,7 @@ class GoStore(DriverStore):
 
     async def compact(self) -> int:
         """Let all stores compact their files; return how many did."""
-        return (await self.ask("compact")).count
+        return (await self.ask("compact", end=self._end_key)).count
 
     async def read_replica(self, replica: int, keys: Sequence[bytes], ts: int) -> ReplicaRead:
         """Read keys at ``ts`` from the replica with this number in each region. Fails if another replica answers."""

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"quorumquake.invalid/client-go/access"
 	"quorumquake.invalid/client-go/protocol"
 )
 
@@ -27,11 +28,16 @@ import (
 const exceedsTxnSafePoint = "ErrGCSafePointExceedsTxnSafePoint"
 
 // CollectGarbage does what TiDB does: it forbids reads below the safe point, resolves all older locks, and tells PD.
+// If there is an r.End, no key from there on has ever had a lock.
 func CollectGarbage(ctx context.Context, kv *txnkv.Client, r *protocol.Request, answer *protocol.Reply) (err error) {
 	if err = raiseTxnSafePoint(kv.GetSafePointKV(), r.TS); err != nil {
 		return err
 	}
-	answer.SafePoint, err = kv.GC(ctx, r.TS)
+	if len(r.End) == 0 {
+		answer.SafePoint, err = kv.GC(ctx, r.TS)
+	} else {
+		answer.SafePoint, err = collectBefore(ctx, kv, r.End, r.TS)
+	}
 	switch {
 	case err == nil:
 		return nil
@@ -40,6 +46,16 @@ func CollectGarbage(ctx context.Context, kv *txnkv.Client, r *protocol.Request, 
 	default:
 		return &protocol.Undetermined{Cause: err} // PD may have the safe point although its answer was lost
 	}
+}
+
+// collectBefore is like GC of client-go, but sends no request to the regions from end on.
+func collectBefore(ctx context.Context, kv *txnkv.Client, end []byte, ts uint64) (safePoint uint64, _ error) {
+	resolver := tikv.NewRegionLockResolver("quorumquake", kv.KVStore)
+	_, err := tikv.ResolveLocksForRange(ctx, resolver, ts, nil, end, tikv.NewGcResolveLockMaxBackoffer, locksPerScan)
+	if err != nil {
+		return 0, err
+	}
+	return kv.GetPDClient().UpdateGCSafePoint(ctx, ts)
 }
 
 // raiseTxnSafePoint writes the key that TiDB writes first. PD 9 takes it for the transaction safe point, and refuses
@@ -111,8 +127,12 @@ func countOld(writes []*kvrpcpb.MvccWrite, ts uint64) uint64 {
 }
 
 // Compact asks all stores at the same time to compact their files, and returns how many did. TiKV removes old versions
-// only while it compacts (gc.enable-compaction-filter).
-func Compact(ctx context.Context, kv *txnkv.Client, _ *protocol.Request, answer *protocol.Reply) error {
+// only while it compacts (gc.enable-compaction-filter). If there is an r.End, the keys from there on are left alone.
+func Compact(ctx context.Context, kv *txnkv.Client, r *protocol.Request, answer *protocol.Reply) error {
+	var end []byte
+	if len(r.End) > 0 {
+		end = append([]byte("z"), access.CodecOf(kv).EncodeRegionKey(r.End)...) // as RocksDB has it
+	}
 	stores, err := kv.GetPDClient().GetAllStores(ctx)
 	if err != nil {
 		return err
@@ -123,7 +143,7 @@ func Compact(ctx context.Context, kv *txnkv.Client, _ *protocol.Request, answer 
 		if store.State == metapb.StoreState_Tombstone {
 			continue
 		}
-		all.Go(func() { failures[i] = compactStore(ctx, store.Address) })
+		all.Go(func() { failures[i] = compactStore(ctx, store.Address, end) })
 	}
 	all.Wait()
 	for i, store := range stores {
@@ -144,7 +164,7 @@ func Compact(ctx context.Context, kv *txnkv.Client, _ *protocol.Request, answer 
 }
 
 // compactStore compacts the records of versions, and then the long values, which a compaction of the records deletes.
-func compactStore(ctx context.Context, address string) error {
+func compactStore(ctx context.Context, address string, end []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -154,8 +174,9 @@ func compactStore(ctx context.Context, address string) error {
 	defer conn.Close()
 	for _, family := range []string{"write", "default"} {
 		_, err = debugpb.NewDebugClient(conn).Compact(ctx, &debugpb.CompactRequest{
-			Db: debugpb.DB_KV,
-			Cf: family,
+			Db:    debugpb.DB_KV,
+			Cf:    family,
+			ToKey: end,
 			// Most old versions are in the lowest level. Without this, RocksDB leaves it as it is.
 			BottommostLevelCompaction: debugpb.BottommostLevelCompaction_Force,
 		})

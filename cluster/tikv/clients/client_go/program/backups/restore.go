@@ -12,6 +12,7 @@ import (
 	brpb "github.com/pingcap/kvproto/pkg/brpb"
 	"github.com/pingcap/kvproto/pkg/errorpb"
 	sst "github.com/pingcap/kvproto/pkg/import_sstpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/util/codec"
 )
 
@@ -19,6 +20,7 @@ const (
 	tagBytes       = 8 // one group of TiKV's encoding, so the same rule rewrites plain and encoded keys
 	uuidBytes      = 16
 	piecesPerApply = 64
+	pairsPerBatch  = 1024
 )
 
 func withTag(key, tag []byte) []byte { return slices.Concat(tag, key[tagBytes:]) }
@@ -175,30 +177,36 @@ func (c *coordinator) ingestPairs(ctx context.Context, r *request, answer *reply
 	if err != nil {
 		return err
 	}
-	batch := &sst.WriteBatch{CommitTs: r.TS}
+	var pairs []*sst.Pair
 	for _, each := range r.Pairs {
 		if key := withTag(each.Key, r.Tag); p.has(key) {
-			batch.Pairs = append(batch.Pairs, &sst.Pair{Key: key, Value: each.Value})
+			pairs = append(pairs, &sst.Pair{Key: key, Value: each.Value})
 		}
 	}
-	answer.Count = len(batch.Pairs)
-	meta := newMeta(p)
-	meta.Range = &sst.Range{
-		Start: codec.EncodeBytes(nil, batch.Pairs[0].Key), End: codec.EncodeBytes(nil, batch.Pairs[answer.Count-1].Key),
+	answer.Count = len(pairs)
+	metas, err := c.onEachReplica(ctx, p, writer(p, pairs, r.TS, kvrpcpb.APIVersion_V1))
+	if err == nil {
+		answer.Refused, err = c.ingest(ctx, p, metas, r.LosesAnswer)
 	}
-	metas, err := c.onEachReplica(ctx, p, func(ctx context.Context, store sst.ImportSSTClient) ([]*sst.SSTMeta, error) {
+	return err
+}
+
+// writer lets a store make files of sorted pairs that were committed at ts.
+func writer(p part, pairs []*sst.Pair, ts uint64, version kvrpcpb.APIVersion) upload {
+	meta := newMeta(p)
+	meta.ApiVersion = version
+	meta.Range = &sst.Range{Start: codec.EncodeBytes(nil, pairs[0].Key), End: codec.EncodeBytes(nil, pairs[len(pairs)-1].Key)}
+	return func(ctx context.Context, store sst.ImportSSTClient) ([]*sst.SSTMeta, error) {
 		stream, err := store.Write(ctx)
 		if err != nil {
 			return nil, err
 		}
 		// CloseAndRecv returns the reason of a failed Send.
 		_ = stream.Send(&sst.WriteRequest{Chunk: &sst.WriteRequest_Meta{Meta: &meta}})
-		_ = stream.Send(&sst.WriteRequest{Chunk: &sst.WriteRequest_Batch{Batch: batch}})
+		for some := range slices.Chunk(pairs, pairsPerBatch) {
+			_ = stream.Send(&sst.WriteRequest{Chunk: &sst.WriteRequest_Batch{Batch: &sst.WriteBatch{CommitTs: ts, Pairs: some}}})
+		}
 		got, err := stream.CloseAndRecv()
 		return got.GetMetas(), cmp.Or(err, importFailure(got.GetError()))
-	})
-	if err == nil {
-		answer.Refused, err = c.ingest(ctx, p, metas, r.LosesAnswer)
 	}
-	return err
 }

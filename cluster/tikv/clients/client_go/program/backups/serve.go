@@ -1,4 +1,5 @@
 // Package backups coordinates TiKV's log backup, backups, restores and ingests, as BR and TiDB do. It judges nothing.
+// Its ingests also preload a cluster.
 //
 // It reads one request in JSON from each line, carries them out at the same time, and writes each reply on a line.
 // ../../backups.py is the other end.
@@ -43,6 +44,11 @@ type request struct {
 	Open    []openTxns `json:"open"`
 
 	LosesAnswer bool `json:"loses_answer"` // of an ingest
+
+	// Of a preload.
+	Borders  [][]byte `json:"borders"`
+	Rows     rows     `json:"rows"`
+	Replicas int      `json:"replicas"`
 }
 
 type pair struct {
@@ -65,6 +71,7 @@ type reply struct {
 	Views    []view            `json:"views,omitempty"`
 	Outcomes map[uint64]uint64 `json:"outcomes,omitempty"`
 	Absent   []uint64          `json:"absent,omitempty"`
+	Census   *census           `json:"census,omitempty"`
 }
 
 // digest stands for a value. Its CRC also covers the key, so that the checker can derive TiKV's checksums.
@@ -104,6 +111,9 @@ var operations = map[string]func(*coordinator, context.Context, *request, *reply
 	"restore":   (*coordinator).restore,
 	"ingest":    (*coordinator).ingestPairs,
 	"replicas":  (*coordinator).readReplicas,
+	"split":     (*coordinator).splitAndScatter,
+	"fill":      (*coordinator).fill,
+	"count":     (*coordinator).count,
 }
 
 // Serve answers requests until the input ends. An error is a failure of the harness.
