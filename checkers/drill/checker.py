@@ -1,28 +1,38 @@
-"""The checker of a drill: it measures, and leaves anomalies to the checkers of the workload."""
+"""The checker of a drill: it measures, and leaves anomalies such as a loss to the checkers of the workload."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Protocol
+from typing import Final
 
-from quorumquake.harness.core.drill_record import Entry
-from quorumquake.harness.core.drill_table import DRILL_CHECKER
+import msgspec
+import numpy as np
+
+from quorumquake.checkers.drill.attempts import NEVER, Attempts, NamesAccounts, attempts_of
+from quorumquake.checkers.drill.down import Downtime, measure_down, remarks_on
+from quorumquake.checkers.drill.failure_times import FailureTimes, NoFigures, seconds, times_of
+from quorumquake.checkers.drill.money import Money, periods_of
+from quorumquake.checkers.drill.outages import regions_of
+from quorumquake.checkers.drill.record import DrillRecord
+from quorumquake.checkers.drill.service import Load, flattering_p99, has_failures, patience_of
+from quorumquake.checkers.drill.steps import steps_of
+from quorumquake.checkers.payments.audit import audit_of
+from quorumquake.harness.core.drill_record import DRILL, Begin, Ended, Entry, Started
+from quorumquake.harness.core.drill_table import DRILL_CHECKER, Row, Table
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.op import READ
+from quorumquake.harness.core.text import count, listed, lower_first, printable
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
 
-
-class NamesAccounts(Protocol):
-    """A workload, or its traits."""
-
-    def keys_used_by(self, op: Op, /) -> tuple[list[Any], list[Any]]:
-        """Return the accounts that an operation uses, and those that it writes."""
-        ...
+_CONTEXT_NS: Final = 30 * SECOND  # before a fault; these operations show how fast each region was
 
 
 class DrillChecker:
-    """Puts the ``Table`` of a drill into the details of its verdict.
+    """Puts the ``Table`` of a drill into the details of its verdict, from the history and the record alone.
+
+    The verdict is valid, or unknown if a row is, or if the record is damaged or cut.
 
     Args:
         entries: ``DRILL.read(...)``.
@@ -36,6 +46,155 @@ class DrillChecker:
         self._workload = workload
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Return the verdict."""
-        del history, context
-        return Verdict(self.name, "unknown", note="the figures are not computed")
+        """Return the verdict. It has no table if the record lacks the plan."""
+        del context
+        record = DrillRecord(self._entries)
+        if record.begin is None:
+            return Verdict(self.name, "unknown", note=record.damage or f"{DRILL.name} ends before the drill began")
+        table = _Drill(record, record.begin, history, self._workload).table()
+        unknown = [row for row in table.rows if row.state == "unknown"]
+        note = record.damage
+        if unknown and not note:
+            note = f"no figures for {listed([row.failure for row in unknown])}: {unknown[0].why}"
+        elif all(row.state == "skipped" for row in table.rows) and not note:
+            note = f"no failure could be tried: {table.rows[0].why}"
+        return Verdict(self.name, "unknown" if note else True, details={"table": msgspec.to_builtins(table)}, note=note)
+
+
+class _Drill:
+    """One drill with all that its rows share."""
+
+    def __init__(self, record: DrillRecord, begin: Begin, history: History, workload: NamesAccounts) -> None:
+        self._record = record
+        self._begin = begin
+        self._nemesis = history.nemesis_ops()
+        self._end = int(history.time[-1])
+        self._payments = attempts_of(history, "transfer", workload)
+        self._reads = attempts_of(history, READ, workload)
+        self._load = Load(self._payments, begin.payments)
+        self._audit = audit_of(history)
+        self._money = Money(self._payments, self._audit)
+        baseline = record.baseline
+        self._usual_time = (baseline.start, baseline.end) if baseline and baseline.end <= self._end else None
+        self._baseline = self._load.service(*self._usual_time) if self._usual_time else None
+
+    def table(self) -> Table:
+        record = self._record
+        writes: dict[str, Downtime] = {}
+        rows = {name: self._row_without_start(name) for name in self._begin.failures}
+        for name in record.started:
+            try:
+                writes[name] = self._down(self._payments, self._times(name))
+            except NoFigures as reason:
+                rows[name] = Row(name, "unknown", str(reason))
+        courses = [self._course(name, writes.get(name)) for name in record.started]
+        for name, period in zip(record.started, periods_of(courses), strict=True):
+            if name in writes:
+                rows[name] = self._measured(name, writes[name], period)
+        first_start = min((each.time for each in record.started.values()), default=NEVER)
+        look = next((each for each in reversed(record.looks) if each.time <= first_start), None)
+        table = Table(
+            self._begin.payments,
+            list(rows.values()),
+            self._baseline,
+            accounts=len(look.of_accounts) if look else 0,
+            regions=len(set(look.of_accounts)) if look else 0,
+            all_regions=look.total if look else 0,
+            lost=self._money.lost(0, NEVER),
+        )
+        return msgspec.structs.replace(table, remarks=self._remarks_on(table))
+
+    def _row_without_start(self, name: str) -> Row:
+        if skipped := self._record.skipped.get(name):
+            return Row(name, "unknown" if skipped.is_spoilt else "skipped", printable(skipped.why, 400))
+        return Row(name, "unknown", self._record.damage or "the drill ended before this failure")
+
+    def _times(self, name: str) -> FailureTimes:
+        """Return the course of a failure that has started. Raises NoFigures."""
+        record = self._record
+        started, ended = record.started[name], record.ended.get(name)
+        if ended is None or ended.time > self._end:
+            raise NoFigures(record.damage or "the drill ended during this failure")
+        limit = min((each.time for each in record.started.values() if each.time > started.time), default=self._end)
+        times = times_of(started, ended, max(limit, ended.time), self._nemesis)
+        accounts = np.concatenate((self._payments.accounts.ravel(), self._reads.accounts.ravel()))
+        if not record.looks or accounts.max(initial=0) >= len(record.looks[0].of_accounts):
+            raise NoFigures("the record does not say in which regions the accounts lie")
+        if not ((self._payments.start >= times.start) & (self._payments.start < times.end)).any():
+            raise NoFigures("no payment began during this failure")
+        return times
+
+    def _down(self, attempts: Attempts, times: FailureTimes) -> Downtime:
+        near = attempts.where((attempts.end >= times.start - _CONTEXT_NS) & (attempts.start < times.limit))
+        regions = regions_of(near, self._record.looks, times.start, times.end)
+        return measure_down(regions, times, patience_of(self._baseline))
+
+    def _course(self, name: str, writes: Downtime | None) -> tuple[int, int, int]:
+        """Return when a row started, when the cluster had recovered, and when the row ended."""
+        ended = self._record.ended.get(name)
+        end = ended.time if ended else NEVER
+        if writes is None or ended is None:
+            return self._record.started[name].time, end, end
+        recovered = max(writes.end, writes.times.repaired, ended.whole[1]) if ended.whole else end
+        return writes.times.start, recovered, end
+
+    def _measured(self, name: str, writes: Downtime, period: tuple[int, int]) -> Row:
+        record, times = self._record, writes.times
+        ended = record.ended[name]
+        span = (times.start, max(times.repair, writes.end))
+        service = self._load.service(*span)
+        in_doubt, committed = self._money.in_doubt(*period)
+        whole = ended.whole
+        return Row(
+            name,
+            "measured",
+            nodes=list(times.nodes),
+            lasted=(times.repair - times.start) / SECOND,
+            lost=self._money.lost(*period),
+            in_doubt=in_doubt,
+            committed=committed,
+            down=writes.down,
+            reads_down=self._down(self._reads, times).down if len(self._reads.start) else None,
+            service=service,
+            whole_again=whole and seconds(whole[0] - times.repaired, whole[1] - times.repair),
+            steps=steps_of(record.started[name], record, writes),
+            curve=self._load.curve(times.start, times.end, writes.of_regions),
+            remarks=[
+                *self._load.limits(*span, record.strains),
+                *remarks_on(writes),
+                *flattering_p99(service, self._baseline),
+                *_remarks_on_state(record.started[name], ended),
+            ],
+        )
+
+    def _remarks_on(self, table: Table) -> list[str]:
+        found = []
+        if self._usual_time and (baseline := self._baseline):
+            if has_failures(baseline):
+                failed = f"{baseline.failed:,} of {count(baseline.due, 'payment')} failed"
+                found.append(f"Even without a fault, the rate was not kept: {failed}.")
+            limits = self._load.limits(*self._usual_time, self._record.strains)
+            found += [f"In the baseline, {lower_first(each)}" for each in limits]
+        if table.lost is None:
+            found.append(f"Losses are unknown, because {self._audit.doubt}.")
+        elif table.lost.count:
+            found.append(
+                "The audit ran at the end, so a row has the lost transfers that were acknowledged in its time."
+            )
+            if outside := table.lost.count - sum(row.lost.count for row in table.rows if row.lost):
+                found.append(f"No row has {outside:,} of the {count(table.lost.count, 'lost transfer')}.")
+        return found
+
+
+def _remarks_on_state(started: Started, ended: Ended) -> list[str]:
+    found = []
+    if started.slow_score:
+        found.append(f"The store began with a slow score of {started.slow_score}, so PD may have evicted it sooner.")
+    if ended.readmitted:
+        stores = printable(listed(ended.readmitted), 100)
+        found.append(f"The drill ended the eviction of {stores}; by default, PD keeps it up for half an hour.")
+    if ended.whole is None and ended.why_not_whole:
+        found.append(f"Whole again is unknown: {printable(ended.why_not_whole, 300)}.")
+    if ended.why_unsettled and ended.why_unsettled != ended.why_not_whole:
+        found.append(f"The cluster had not recovered when the wait ended: {printable(ended.why_unsettled, 300)}.")
+    return found

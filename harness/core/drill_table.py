@@ -46,16 +46,20 @@ class Transfers(msgspec.Struct, frozen=True):
 class Down(msgspec.Struct, frozen=True):
     """The time from the start of a fault until every region with accounts served again, and went on doing so.
 
+    An outage that begins with the repair or later adds its own length. So does each outage in a failure of many steps.
+
     Attributes:
         state: ``none`` if no outage was seen; ``seconds.most`` is then the longest one that could have gone unseen.
             ``until-repair`` if service did not return while the fault lasted, and ``never`` if not before the row
-            ended; ``seconds.most`` then means nothing.
-        regions: how many regions were down at some time.
+            ended. With ``never``, ``seconds.most`` means nothing.
+        regions: how many regions were seen to be down at some time.
+        unseen: the longest further outage that could have gone unseen, because too little was tried.
     """
 
     state: Literal["none", "failover", "until-repair", "never"]
     seconds: Seconds
     regions: int = 0
+    unseen: float = 0.0
 
 
 class Service(msgspec.Struct, frozen=True):

@@ -1,0 +1,118 @@
+"""The column ``down``: from the outages of single regions to one figure with its bounds."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from quorumquake.checkers.drill.attempts import NEVER
+from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
+from quorumquake.checkers.drill.outages import SHORTEST, Outage, Region, find_outages, overlapping_joined
+from quorumquake.harness.core.drill_table import Down, Seconds
+from quorumquake.harness.core.text import count
+from quorumquake.harness.core.time import SECOND
+
+_LATE: Final = 3 * SECOND  # an outage that begins so long after its fault gets a remark
+_COARSE_S: Final = 5.0  # and so does a blind spot of this length
+
+
+class Downtime(NamedTuple):
+    """The column with what it rests on.
+
+    Attributes:
+        of_regions: the outages of single regions.
+        outages: the times in which any region was down.
+        times: those of the failure. The fault had taken effect when its first outage was proven, at the latest.
+    """
+
+    down: Down
+    of_regions: list[Outage]
+    outages: list[Outage]
+    times: FailureTimes
+
+    @property
+    def end(self) -> int:
+        """When the last outage was over, or the row; the start of the fault if there was none."""
+        return min(self.outages[-1].back, self.times.end) if self.outages else self.times.start
+
+
+def measure_down(regions: Sequence[Region], times: FailureTimes, patience: int) -> Downtime:
+    """Measure from the start of a fault until all regions serve again, and go on doing so.
+
+    That is the end of the last outage that begins while the fault lasts, even if there was service before it. An outage
+    that begins with the repair or later only adds its own length: the time in between was no cost of the failure. A
+    failure of many steps has no single start, so all its outages count in this way.
+
+    ``least`` counts from the latest time at which the fault took effect to the start of the last witness. ``most``
+    counts from the earliest such time until every region has proven that it serves.
+    """
+    of_regions = find_outages(regions, times.start, times.end, patience)
+    if not of_regions:
+        unseen = max(region.longest_unproven(times.start, times.end) for region in regions) / SECOND
+        return Downtime(Down("none", Seconds(0.0, unseen), unseen=unseen), [], [], times)
+    times = times._replace(effect=max(min(times.effect, *(each.proven for each in of_regions)), times.start))
+    seen = overlapping_joined(of_regions)
+    outages = overlapping_joined([_until_all_serve(each, regions, times) for each in seen])
+    early, late = _early_and_late(outages, times)
+    lengths = [_length(each, times) for each in late]
+    if early:
+        lengths.append((early[-1].last - times.effect, min(early[-1].back, times.limit) - times.start))
+    if seen[-1].back > times.limit:
+        state = "never"
+    elif any(each.back > times.repair for each in _early_and_late(of_regions, times)[0]):
+        state = "until-repair"
+    else:
+        state = "failover"
+    total = seconds(sum(max(least, 0) for least, _ in lengths), sum(most for _, most in lengths))
+    # The times without a known outage.
+    begins = [*([] if early else [times.start]), *(each.last for each in (*early[-1:], *late))]
+    ends = [*(each.proven for each in late), times.end]
+    unseen = max(region.longest_unproven(*span) for span in zip(begins, ends, strict=True) for region in regions)
+    affected = len(frozenset[int]().union(*(each.regions for each in outages)))
+    return Downtime(Down(state, total, affected, unseen / SECOND), of_regions, outages, times)
+
+
+def _until_all_serve(outage: Outage, regions: Sequence[Region], times: FailureTimes) -> Outage:
+    """Prolong an outage for the regions that had not served just before its end, and so may have been down too."""
+    proofs = (region.served_after(max(outage.last - SHORTEST, times.effect)) for region in regions)
+    return outage._replace(back=max(outage.back, *proofs))
+
+
+def _early_and_late(outages: Sequence[Outage], times: FailureTimes) -> tuple[list[Outage], list[Outage]]:
+    """Separate the outages that count from the start of the fault, and those that count by their own length."""
+    # A payment that began just before the repair may be the first to meet an outage that the repair has caused.
+    border = -NEVER if times.has_steps else times.repair - min(SHORTEST, (times.repair - times.start) // 2)
+    return [each for each in outages if each.onset < border], [each for each in outages if each.onset >= border]
+
+
+def _length(outage: Outage, times: FailureTimes) -> tuple[int, int]:
+    return outage.last - outage.proven, min(outage.back, times.limit) - max(outage.served, times.start)
+
+
+def remarks_on(downtime: Downtime) -> list[str]:
+    """Return the sentences without which the figure for writes would mislead."""
+    times, down = downtime.times, downtime.down
+    early, late = _early_and_late(downtime.outages, times)
+
+    def together(outages: Sequence[Outage]) -> str:
+        lengths = [seconds(*_length(each, times)) for each in outages]
+        return f"{sum(each.least for each in lengths):.1f} to {sum(each.most for each in lengths):.1f} s"
+
+    found = []
+    if times.has_steps and late:
+        longest = together([max(late, key=lambda each: _length(each, times)[1])])
+        found.append(f"Down adds up the outages of all steps: there were {len(late)}, and the longest took {longest}.")
+    elif times.has_steps:
+        found.append("Down adds up the outages of all steps, and none was seen.")
+    elif late:
+        found.append(f"Down includes {together(late)} of outage that began only with the repair, or after it.")
+    if len(early) > 1:
+        outages = count(len(early), "outage")
+        found.append(
+            f"Writes came back and failed again: down lasts to the end of {outages} of {together(early)} in all."
+        )
+    if early and (delay := early[0].served - times.effect) > _LATE:
+        found.append(f"Writes still succeeded {delay / SECOND:.0f} s after the fault began; down includes that time.")
+    if down.unseen > _COARSE_S and down.state != "never":
+        found.append(f"A region had no proof of service for {down.unseen:.0f} s, so an outage may have gone unseen.")
+    return found

@@ -1,0 +1,266 @@
+"""Finds the times in which a region served no payments, from the clients' attempts alone. Times are in ns.
+
+The record proves only two things. A success proves that all its regions served at some time between its start and its
+end. An attempt that failed for lack of service, or that waited for long, proves that one of its regions did not serve
+at some time after its start; it is a *witness*. Where nothing was begun, nothing is known.
+
+An outage of a region is a time without a success there, whose witnesses span at least ``SHORTEST``. It is none if
+
+- it has fewer than ``FEWEST`` witnesses while other regions serve, as when a lock blocks one account;
+- a longer outage of another region explains the witnesses, because a transfer touches two regions;
+- all witnesses succeeded, and the payments before or after it took about as long: the region is slow.
+
+It lasts until ``FEWEST`` payments in a row have succeeded, and ends with the first of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from quorumquake.checkers.drill.attempts import NEVER, Attempts
+from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.drill_record import Regions
+from quorumquake.harness.core.time import SECOND
+
+SHORTEST: Final = SECOND
+FEWEST: Final = 3
+_SLOW: Final = 3  # a wait of up to this many times the latency around it is slowness
+
+
+class Outage(NamedTuple):
+    """A time in which a region, or several, did not serve.
+
+    Attributes:
+        served: the start of the last success before it; it cannot have begun earlier.
+        onset: the start of its first witness.
+        proven: when it had certainly begun.
+        last: the start of its last witness; it ended later.
+        back: the first end of a success that began after ``last``; it had ended by then. ``NEVER`` if there is none.
+        regions: the numbers of the regions.
+    """
+
+    served: int
+    onset: int
+    proven: int
+    last: int
+    back: int
+    regions: frozenset[int]
+
+    def joined(self, other: Outage) -> Outage:
+        """Return the outage that covers both."""
+        return Outage(
+            min(self.served, other.served),
+            min(self.onset, other.onset),
+            min(self.proven, other.proven),
+            max(self.last, other.last),
+            max(self.back, other.back),
+            self.regions | other.regions,
+        )
+
+
+class Region:
+    """The attempts that touched the accounts of one region, in the order of their start.
+
+    Args:
+        number: that of the region.
+        attempts: those of all regions.
+        own: the positions of this region's attempts among them, ascending.
+    """
+
+    def __init__(self, number: int, attempts: Attempts, own: Longs) -> None:
+        self.number = number
+        self.own = own
+        self.start, self.end = attempts.start[own], attempts.end[own]
+        self.is_ok, self.is_unserved = attempts.is_ok[own], attempts.is_unserved[own]
+        self.ok_start, ok_end = self.start[self.is_ok], self.end[self.is_ok]
+        self._latency = ok_end - self.ok_start
+        self._first_end = np.append(np.minimum.accumulate(ok_end[::-1])[::-1], NEVER)
+        order = np.argsort(ok_end, kind="stable")
+        self.ok_ends = ok_end[order]
+        self._latency_by_end = self._latency[order]
+        self._latest_start = np.maximum.accumulate(self.ok_start[order])
+
+    def served_after(self, time: int) -> int:
+        """Return the first end of a success that began after ``time``; ``NEVER`` if there is none."""
+        return int(self._first_end[np.searchsorted(self.ok_start, time, "right")])
+
+    def served_before(self, time: int) -> int:
+        """Return the last start of a success that had ended by ``time``; -1 if there is none."""
+        ended = int(np.searchsorted(self.ok_ends, time, "right"))
+        return int(self._latest_start[ended - 1]) if ended else -1
+
+    def longest_unproven(self, begin: int, end: int) -> int:
+        """Return the longest time between ``begin`` and ``end`` that contains no whole success."""
+        starts = np.append(begin, self.ok_start[(self.ok_start > begin) & (self.ok_start < end)])
+        ends = self._first_end[np.searchsorted(self.ok_start, starts, "right")]
+        return max(int((np.minimum(ends, end) - starts).max()), 0)
+
+    def fastest_before(self, time: int, span: int) -> int:
+        """Return the least latency of the successes that ended in the ``span`` until ``time``, or of the last few."""
+        first, last = np.searchsorted(self.ok_ends, (time - span, time), "right").tolist()
+        return _least(self._latency_by_end[max(min(first, last - FEWEST), 0) : last])
+
+    def fastest_after(self, time: int, span: int) -> int:
+        """Return the least latency of the successes that began in the ``span`` from ``time``, or of the next few."""
+        first, last = np.searchsorted(self.ok_start, (time, time + span)).tolist()
+        return _least(self._latency[first : max(last, first + FEWEST)])
+
+
+def regions_of(attempts: Attempts, looks: Sequence[Regions], begin: int, end: int) -> list[Region]:
+    """Return the regions with accounts between two times. ``looks`` is in order, and not empty.
+
+    If regions split or merge meanwhile, each group of accounts that stays together counts as a region. An attempt
+    counts for a group if they shared a region under every look that can have been true while it ran.
+    """
+    starts = [-NEVER, *(each.since for each in looks[1:])]
+    ends = [*(each.time for each in looks[1:]), NEVER]
+    maps: list[tuple[Longs, int, int]] = []
+    for look, first, last in zip(looks, starts, ends, strict=True):
+        if last >= begin and first <= end:
+            region_of = np.array(look.of_accounts, np.int64)
+            is_same = bool(maps) and np.array_equal(maps[-1][0], region_of)
+            maps.append((region_of, maps.pop()[1] if is_same else first if maps else -NEVER, last))
+    maps[-1] = (*maps[-1][:2], NEVER)
+    _, examples = np.unique(np.array([region_of for region_of, _, _ in maps]), axis=1, return_index=True)
+    views = [
+        (region_of, region_of[attempts.accounts], ((attempts.start > last) | (attempts.end < first))[:, None])
+        for region_of, first, last in maps
+    ]
+    found = []
+    for number, account in enumerate(examples.tolist()):
+        shares = [is_apart | (touched == region_of[account]) for region_of, touched, is_apart in views]
+        found.append(Region(number, attempts, np.flatnonzero(np.logical_and.reduce(shares).any(axis=1))))
+    return found
+
+
+def _least(latencies: Longs) -> int:
+    return int(latencies.min()) if len(latencies) >= FEWEST else 0
+
+
+class _Silence(NamedTuple):
+    """The time between two successes of a region. ``witnesses`` are positions among the region's attempts."""
+
+    region: Region
+    begin: int
+    end: int
+    witnesses: Longs
+    patience: int
+
+    def onset(self) -> int:
+        return max(int(self.region.start[self.witnesses[0]]), self.begin)
+
+    def tried_for(self) -> int:
+        return min(int(self.region.end[self.witnesses].max()), self.end) - self.onset()
+
+    def is_outage(self, all_ends: Longs) -> bool:
+        """Whether the witnesses suffice. ``all_ends`` has the ends of the successes of all regions, in order."""
+        if not len(self.witnesses) or self.tried_for() < SHORTEST:
+            return False
+        onset = self.onset()
+        before, after = np.searchsorted(all_ends, (onset + SHORTEST // 2, onset + self.tried_for())).tolist()
+        return len(self.witnesses) >= FEWEST or before == after
+
+    def is_slowness(self) -> bool:
+        region, length = self.region, self.tried_for()
+        usual = max(region.fastest_before(self.begin, length), region.fastest_after(self.end, length))
+        return bool(region.is_ok[self.witnesses].all()) and length <= _SLOW * usual
+
+    def outage(self) -> Outage:
+        region = self.region
+        starts, ends = region.start[self.witnesses], region.end[self.witnesses]
+        proven, last = int(np.minimum(ends, starts + self.patience).min()), int(starts[-1])
+        served = region.served_before(min(self.begin, proven))
+        return Outage(served, int(starts[0]), proven, last, region.served_after(last), frozenset((region.number,)))
+
+
+def find_outages(regions: Sequence[Region], begin: int, end: int, patience: int) -> list[Outage]:
+    """Return the outages of single regions that had witnesses between ``begin`` and ``end``.
+
+    An attempt that has had no answer for ``patience`` is a witness.
+    """
+    all_ends = np.sort(np.concatenate([region.ok_ends for region in regions]))
+    silences = [
+        each for region in regions for each in _silences(region, begin, end, patience) if each.is_outage(all_ends)
+    ]
+    kept: list[_Silence] = []
+    for silence in sorted(silences, key=_Silence.tried_for, reverse=True):
+        if _unexplained(silence, kept).is_outage(all_ends):
+            kept.append(silence)
+    kept.sort(key=lambda each: each.begin)
+    found: list[Outage] = []
+    for region in regions:
+        own = _without_slowness([each for each in kept if each.region is region])
+        others = [each.region.own[each.witnesses] for each in kept if each.region is not region]
+        is_failure = region.is_unserved & (region.start < end) & ~np.isin(region.own, np.concatenate([[], *others]))
+        found += _until_steady(region, [each.outage() for each in own], region.start[is_failure])
+    return sorted(found)
+
+
+def _silences(region: Region, begin: int, end: int, patience: int) -> Iterator[_Silence]:
+    marks = np.concatenate(([begin], region.ok_ends[region.ok_ends > begin], [NEVER]))
+    for at in np.flatnonzero((np.diff(marks) >= SHORTEST) & (marks[:-1] < end)).tolist():
+        first, last = int(marks[at]), int(marks[at + 1])
+        # An attempt that a later one has overtaken says nothing: it hangs at the old leader, or at a lock.
+        among = np.arange(*np.searchsorted(region.start, (region.served_before(first) + 1, min(last, end))))
+        starts, ends = region.start[among], region.end[among]
+        allowed = max(patience, min(2 * region.fastest_after(last, SHORTEST), (last - first) // 2))
+        has_waited = region.is_ok[among] & (starts + allowed < last)
+        yield _Silence(region, first, last, among[(ends > first) & (region.is_unserved[among] | has_waited)], allowed)
+
+
+def _unexplained(silence: _Silence, longer: Sequence[_Silence]) -> _Silence:
+    """Remove the witnesses of those outages of other regions in which this region has been seen to serve."""
+    region = silence.region
+    explained = [
+        each.region.own[each.witnesses]
+        for each in longer
+        if each.begin < silence.end
+        and each.end > silence.begin
+        and region.served_after(each.onset() + each.patience) + SHORTEST <= each.end
+    ]
+    is_explained = np.isin(region.own[silence.witnesses], np.concatenate([[], *explained]))
+    return silence._replace(witnesses=silence.witnesses[~is_explained])
+
+
+def _without_slowness(silences: Sequence[_Silence]) -> list[_Silence]:
+    """Remove the silences of a region that are only slowness. If an outage follows at once, that made them seem so."""
+    kept: list[_Silence] = []
+    for silence in reversed(silences):
+        if (kept and kept[-1].begin - silence.end < SHORTEST) or not silence.is_slowness():
+            kept.append(silence)
+    return kept[::-1]
+
+
+def _until_steady(region: Region, outages: Sequence[Outage], failures: Longs) -> list[Outage]:
+    """Prolong and join the outages of a region across lone successes. ``failures`` has the starts of its failures."""
+    found: list[Outage] = []
+    for outage in outages:
+        if found and _successes(region.ok_ends, found[-1].last, max(outage.onset, outage.served)) < FEWEST:
+            found[-1] = found[-1].joined(outage)
+        else:
+            found.append(outage)
+        last = found[-1].last
+        for start in failures[failures > last].tolist():
+            if start - last > SHORTEST or _successes(region.ok_start, last, start) >= FEWEST:
+                break
+            last = start
+        found[-1] = found[-1]._replace(last=last, back=region.served_after(last))
+    return found
+
+
+def _successes(times: Longs, begin: int, end: int) -> int:
+    return int(np.diff(np.searchsorted(times, (begin, end), "right"))[0])
+
+
+def overlapping_joined(outages: Sequence[Outage]) -> list[Outage]:
+    """Return the times in which at least one region was down, in order."""
+    found: list[Outage] = []
+    for outage in sorted(outages, key=lambda each: each.onset):
+        if found and outage.onset <= found[-1].back:
+            found[-1] = found[-1].joined(outage)
+        else:
+            found.append(outage)
+    return found

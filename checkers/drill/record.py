@@ -1,0 +1,87 @@
+"""The record of a drill, sorted by the kind of entry, and checked for what cannot be true."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from quorumquake.harness.core.drill_record import (
+    DRILL,
+    Baseline,
+    Begin,
+    Ended,
+    Entry,
+    Event,
+    Regions,
+    Skipped,
+    Started,
+    Strain,
+)
+from quorumquake.harness.core.drill_table import FAILURES
+from quorumquake.harness.core.record import UnusableRecord
+
+_RATES: Final = (1e-6, 1e6)  # payments a second
+
+
+class DrillRecord:
+    """The entries up to the first damage. Those of failures are listed by their names.
+
+    Attributes:
+        damage: why the record is not whole, as a phrase; empty if no damage was seen.
+    """
+
+    def __init__(self, entries: Iterable[Entry]) -> None:
+        self.begin: Begin | None = None
+        self.baseline: Baseline | None = None
+        self.looks: list[Regions] = []
+        self.events: list[Event] = []
+        self.strains: list[Strain] = []
+        self.started: dict[str, Started] = {}
+        self.ended: dict[str, Ended] = {}
+        self.skipped: dict[str, Skipped] = {}
+        self.damage = ""
+        try:
+            for entry in entries:
+                self._add(entry)
+        except UnusableRecord as error:
+            self.damage = str(error)
+
+    def _add(self, entry: Entry) -> None:
+        match entry:
+            case Begin():
+                is_known = 0 < len(entry.failures) == len(FAILURES.keys() & entry.failures)
+                _require("a wrong plan", not self.begin and is_known and _RATES[0] < entry.payments < _RATES[1])
+                self.begin = entry
+            case Baseline():
+                _require("a wrong baseline", not self.baseline and 0 <= entry.start < entry.end)
+                self.baseline = entry
+            case Regions():
+                first, last = (self.looks[0], self.looks[-1]) if self.looks else (entry, entry)
+                is_whole = 0 < len(entry.of_accounts) == len(first.of_accounts)
+                _require("a wrong list of regions", is_whole and max(last.time, entry.since) <= entry.time)
+                self.looks.append(entry)
+            case Event():
+                self.events.append(entry)
+            case Strain():
+                self.strains.append(entry)
+            case _:
+                self._add_row(entry)
+
+    def _add_row(self, entry: Started | Ended | Skipped) -> None:
+        name = entry.failure
+        _require("a failure that was not planned", self.begin is not None and name in self.begin.failures)
+        running = self.started.keys() - self.ended.keys()
+        if isinstance(entry, Ended):
+            _require("the end of a failure that had not begun", running == {name})
+            self.ended[name] = entry
+            return
+        _require("failures out of order", not running and name not in self.started and name not in self.skipped)
+        if isinstance(entry, Started):
+            self.started[name] = entry
+        else:
+            self.skipped[name] = entry
+
+
+def _require(what: str, is_sound: object) -> None:
+    if not is_sound:
+        raise UnusableRecord(f"{DRILL.name} is damaged: it has {what}")

@@ -1,0 +1,144 @@
+"""Where the time of a failure went, and which timers governed the waits.
+
+A step names a setting only if the failure is one in which that timer runs, and the wait lies in the timer's range.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from quorumquake.checkers.drill.down import Downtime
+from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
+from quorumquake.checkers.drill.record import DrillRecord
+from quorumquake.harness.core.drill_record import Event, Regions, Started
+from quorumquake.harness.core.drill_table import Seconds, Step
+from quorumquake.harness.core.text import count, printable
+
+_SILENCES_STORE: Final = ("store-dies", "store-freezes", "store-cut-off", "zone-lost")
+_SILENCES_PD: Final = ("pd-dies", "pd-cut-off", "zone-lost")
+_OF_FAULT: Final = ("The fault took effect", "The fault was repaired")
+_OF_STEPS: Final = ("The first step began", "The last step ended")
+_OUTAGES: Final = 8  # that are listed
+_SLACK_S: Final = 1.0  # for the vote, the report to PD, and the looks at PD
+
+_TICK: Final = "raftstore.raft-base-tick-interval"
+_TICKS: Final = "raftstore.raft-election-timeout-ticks"
+_MOST_TICKS: Final = "raftstore.raft-max-election-timeout-ticks"
+_HEARTBEAT_TICKS: Final = "raftstore.raft-heartbeat-ticks"
+_SIMULATED: Final = "simulated election timeout"
+_LEASE: Final = "pd.lease"
+_PD_ELECTION: Final = "pd.election-interval"
+_INSPECT: Final = "raftstore.inspect-interval"
+_STORE_HEARTBEAT: Final = "raftstore.pd-store-heartbeat-tick-interval"
+# TiKV at most doubles a slow score after each round of 30 inspections, so from 1 it reaches 100 in the seventh round.
+_ROUND: Final = 30
+_ROUNDS: Final = 7
+
+_PART: Final = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(ms|s|m|h|$)")
+_UNITS: Final = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "": 1}
+
+
+class _Settings:
+    """The timers of a drill. Each method returns the settings that explain a wait, or nothing."""
+
+    def __init__(self, texts: Mapping[str, str]) -> None:
+        self._texts = texts
+
+    def _value(self, name: str) -> float:
+        """Return a number, or a time in seconds; 0 if it is missing, or differs between the servers."""
+        text = self._texts.get(name, "")
+        return 0 if _PART.sub("", text) else sum(float(part) * _UNITS[unit] for part, unit in _PART.findall(text))
+
+    def _if_within(self, wait: Seconds, low: float, high: float, *names: str) -> str:
+        fits = all(map(self._value, names)) and low - _SLACK_S <= wait.least and wait.most <= high + _SLACK_S
+        return ", ".join(f"{name} = {printable(self._texts[name], 40)}" for name in names) if fits else ""
+
+    def election(self, wait: Seconds) -> str:
+        """A follower waits from the leader's last heartbeat, for between one and two timeouts."""
+        if timeout := self._value(_SIMULATED):
+            return self._if_within(wait, timeout, 2 * timeout, _SIMULATED)
+        tick, ticks = self._value(_TICK), self._value(_TICKS)
+        low, high = ticks - self._value(_HEARTBEAT_TICKS), self._value(_MOST_TICKS) or 2 * ticks
+        return self._if_within(wait, low * tick, high * tick, _TICK, _TICKS)
+
+    def pd_election(self, wait: Seconds) -> str:
+        """The lease is renewed after a third of its time, and an election of PD's etcd may come first."""
+        lease = self._value(_LEASE)
+        return self._if_within(wait, lease * 2 / 3, lease + 2 * self._value(_PD_ELECTION), _LEASE, _PD_ELECTION)
+
+    def eviction(self, wait: Seconds) -> str:
+        """The slow score must reach 100, and a heartbeat must bring it to PD."""
+        each = _ROUND * self._value(_INSPECT)
+        return self._if_within(
+            wait, (_ROUNDS - 1) * each, (_ROUNDS + 1) * each + self._value(_STORE_HEARTBEAT), _INSPECT
+        )
+
+
+def steps_of(started: Started, record: DrillRecord, downtime: Downtime) -> list[Step]:
+    """Return what happened after the start of a fault, in order. PD reports an election a moment after it happened."""
+    times = downtime.times
+    settings = _Settings(record.begin.settings if record.begin else {})
+    events = [each for each in record.events if times.start < each.time <= times.end]
+    first, last = _OF_STEPS if times.has_steps else _OF_FAULT
+    steps = [
+        *(_step_of(each, started.failure, times, settings) for each in events),
+        *(() if times.has_steps else _leader_steps(started.failure, record, times, settings)),
+        *_client_steps(downtime),
+        Step(last, times.after_fault(times.repair, times.repaired)),
+    ]
+    return [Step(first, seconds(0, times.effect - times.start)), *sorted(steps, key=lambda step: step.at.most)]
+
+
+def _step_of(event: Event, failure: str, times: FailureTimes, settings: _Settings) -> Step:
+    at, node = times.after_fault(event.since, event.time), printable(event.node, 40)
+    is_during = event.time < times.repair
+    if event.kind == "pd-leader":
+        fits = is_during and failure in _SILENCES_PD
+        return Step(f"{node} became PD's leader", at, settings.pd_election(at) if fits else "")
+    if event.kind == "evicted":
+        fits = is_during and failure == "disk-hangs" and event.node in times.nodes
+        return Step(f"PD began to evict {node} as slow", at, settings.eviction(at) if fits else "")
+    return Step(f"The eviction of {node} ended", at)
+
+
+def _leader_steps(failure: str, record: DrillRecord, times: FailureTimes, settings: _Settings) -> Iterator[Step]:
+    """Yield when the first and the last accounts had left the failed stores, if that was before the repair."""
+    before = [each for each in record.looks if each.time <= times.start]
+    held = _accounts_led(before[-1], times.nodes) if before else set[int]()
+    if not held:
+        return
+    regions = count(len({before[-1].of_accounts[account] for account in held}), "region")
+    left = held
+    for look in record.looks:
+        if times.start < look.time <= times.repair and left:
+            still = left & _accounts_led(look, (*times.nodes, None))
+            if still != left and (left == held or not still):
+                which = "the last of " if left != held else "the first of " if still else ""
+                at = times.after_fault(look.since, look.time)
+                is_evicted = any(
+                    each.kind == "evicted" and times.start < each.time <= look.time for each in record.events
+                )
+                setting = settings.election(at) if failure in _SILENCES_STORE and not is_evicted else ""
+                yield Step(f"PD reported a new leader for {which}the {regions} that the fault had hit", at, setting)
+            left = still
+
+
+def _accounts_led(look: Regions, nodes: tuple[str | None, ...]) -> set[int]:
+    return {account for account, region in enumerate(look.of_accounts) if look.leaders.get(region) in nodes}
+
+
+def _client_steps(downtime: Downtime) -> Iterator[Step]:
+    times = downtime.times
+    for outage in downtime.outages[:_OUTAGES]:
+        if outage.served > times.effect:
+            yield Step("Writes began to fail or to wait", times.after_fault(outage.served, outage.proven))
+        parts = [each for each in downtime.of_regions if outage.onset <= each.onset <= outage.last]
+        first = min(parts, key=lambda each: each.back)
+        if first.back < outage.last:
+            yield Step(
+                "The clients' first success in a region that was down", times.after_fault(first.last, first.back)
+            )
+        if outage.back <= times.limit:
+            yield Step("All regions took writes again", times.after_fault(outage.last, outage.back))
