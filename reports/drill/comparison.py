@@ -96,7 +96,7 @@ def _add_table(text: Page, rows: Sequence[ComparedFailure]) -> None:
     for line, row in zip(aligned(cells, left), cells, strict=True):
         text.line(line, "dim" if row is cells[0] else _STYLES.get(row[-1], ""))
     if is_short:
-        for line in fit("The other figures are neither worse nor better; --page FILE has them all.", WIDTH, 2):
+        for line in fit("The other figures are neither worse nor better; --out FILE has them all.", WIDTH, 2):
             text.line(line, "dim")
     text.blank()
 

@@ -111,10 +111,10 @@ def _down(down: Down | None) -> str:
     if down.state == "none":
         return f"no outage was seen; one of {bounds(0, down.seconds.most)} could have gone unseen"
     where = f", in {count(down.regions, 'region')}" if down.regions else ""
-    if down.state == "failover":
-        return bounds(down.seconds.least, down.seconds.most) + where
-    when = "while the fault lasted" if down.state == "until-repair" else "even after the repair"
-    return f"{bounds(down.seconds.least, None)}{where}; service did not return {when}"
+    if down.state == "never":
+        return f"{bounds(down.seconds.least, None)}{where}; {NO_FAILOVER[down.state]}"
+    time = bounds(down.seconds.least, down.seconds.most) + where
+    return time if down.state == "failover" else f"{time}; {NO_FAILOVER[down.state]}"
 
 
 def _failed(service: Service | None) -> str:

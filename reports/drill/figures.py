@@ -31,13 +31,13 @@ def seconds(least: float, most: float | None) -> str:
 
 
 def bounds(least: float, most: float | None) -> str:
-    """Say what the record proves of a time: ``between 11.2 and 11.7 s``."""
+    """Say what the record proves of a time: ``11.2 to 11.7 s``."""
     if most is None:
         return f"at least {_down(least, 1)} s"
     low, high = _down(least, 2 if most - least < 0.1 else 1), _up(most, 2 if most - least < 0.1 else 1)
     if low == high:
         return f"{high} s"
-    return f"between {low} and {high} s" if float(low) else f"at most {high} s"
+    return f"{low} to {high} s" if float(low) else f"at most {high} s"
 
 
 def _digits(value: float) -> int:
@@ -55,7 +55,7 @@ def _up(value: float, digits: int) -> str:
 def latency(value: float) -> str:
     """Format seconds with two significant digits, or in whole units if there are more: ``8.4 ms``, ``1.2 s``."""
     amount, unit = (value * 1000, "ms") if value < 0.9995 else (value, "s")
-    return f"{amount:.{1 if amount < 9.95 else 0}f} {unit}"
+    return f"{max(amount, 0.1):.{1 if amount < 9.95 else 0}f} {unit}"
 
 
 def share(value: float) -> str:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from quorumquake.harness.core.drill_table import Down
 from quorumquake.harness.core.text import count, lower_first
 from quorumquake.harness.outcomes.drill import Repeat
 from quorumquake.reports.drill.figures import UNKNOWN, seconds
 from quorumquake.reports.drill.lines import NO_FAILOVER, NOT_RUN, Line
+
+NO_LOSS: Final = "No acknowledged payment was lost."
 
 
 def loss_sentence(repeats: Sequence[Repeat]) -> str:
@@ -20,7 +23,7 @@ def loss_sentence(repeats: Sequence[Repeat]) -> str:
         payments = f"{'' if is_complete else 'at least '}{count(number, 'acknowledged payment')}"
         return f"Money was lost: {payments}, worth {money:,}."
     if is_complete:
-        return "No acknowledged payment was lost."
+        return NO_LOSS
     lacking = f" of {len(repeats) - len(audits)} of {len(repeats)} runs" if audits else ""
     return f"It is unknown whether money was lost: the final audit{lacking} is incomplete."
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Literal
 
@@ -15,7 +16,8 @@ from quorumquake.reports.drill.figures import UNKNOWN, median_text, range_text
 BASELINE: Final = "baseline"
 NOT_RUN: Final = "not run"
 # The states of ``Down`` that have no upper bound.
-NO_FAILOVER: Final = {"until-repair": "not while the fault lasted", "never": "not even after the repair"}
+NO_FAILOVER: Final = {"until-repair": "not back while the fault lasted", "never": "not back after the repair"}
+_NUMBER: Final = re.compile(r"\d[\d.,]*")
 
 
 @dataclass(frozen=True)
@@ -56,8 +58,15 @@ class Line:
 
     @property
     def remarks(self) -> list[str]:
-        """The remarks of all repeats, each once."""
-        return list(dict.fromkeys(remark for row in self.rows for remark in row.remarks))
+        """The remarks of all repeats. Of those that differ only in their numbers, the first stands for all."""
+        runs = len(self.rows)
+        remarks = [remark for row in self.rows for remark in row.remarks]
+        if runs == 1:
+            return remarks
+        return [
+            texts[0] if texts == texts[:1] * runs else f"{texts[0]} (From one run; {len(texts)} of {runs} had this.)"
+            for texts in _alike(remarks)
+        ]
 
 
 def lines_of(repeats: Sequence[Repeat], failures: Sequence[FailureSummary]) -> list[Line]:
@@ -116,12 +125,24 @@ def _lost(rows: Sequence[Row]) -> Cell:
     return Cell("0") if len(known) == runs else Cell(UNKNOWN, tone="unknown")
 
 
-def remarks_of(lines: Sequence[Line]) -> dict[str, list[str]]:
-    """Return each remark on a row, with the names of the failures that have it."""
-    found: dict[str, list[str]] = {}
+def _alike(texts: Iterable[str]) -> list[list[str]]:
+    groups: dict[str, list[str]] = {}
+    for text in texts:
+        groups.setdefault(_NUMBER.sub("", text), []).append(text)
+    return list(groups.values())
+
+
+def brief_remarks(lines: Sequence[Line]) -> list[str]:
+    """Return each kind of remark for the first failure that has it, and name the others. The most common is first."""
+    groups: dict[str, dict[str, str]] = {}
     for line in lines:
-        for remark in line.remarks:
-            found.setdefault(remark, []).append(line.name)
+        for remark in (remark for row in line.rows for remark in row.remarks):
+            groups.setdefault(_NUMBER.sub("", remark), {}).setdefault(line.name, remark)
+    found: list[str] = []
+    for group in sorted(groups.values(), key=len, reverse=True):
+        first, *others = group
+        more = listed(others) if len(others) < 3 else count(len(others), "more failure")
+        found.append(f"{first}: {group[first]}" + (f" Likewise {more}." if others else ""))
     return found
 
 

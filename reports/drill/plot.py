@@ -11,7 +11,7 @@ from markupsafe import Markup
 from quorumquake.harness.core.drill_table import Row
 from quorumquake.reports import plots
 
-_WIDTH: Final = 5.4  # inches; it fits a phone, and half a page
+_WIDTH: Final = 5.0  # inches; it fits a phone, and half a page
 _DECADES: Final = {0.001: "1 ms", 0.01: "10 ms", 0.1: "0.1 s", 1: "1 s", 10: "10 s", 100: "100 s"}
 
 

@@ -5,19 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.outcomes.drill import COLUMNS, DrillResult
-from quorumquake.reports.drill.gist import loss_sentence, outage_sentence
+from quorumquake.reports.drill.gist import NO_LOSS, loss_sentence, outage_sentence
 from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, aligned
 from quorumquake.reports.drill.lines import (
     NO_FAILOVER,
     NOT_RUN,
     Cell,
     Line,
+    brief_remarks,
     general_remarks,
     lines_of,
     load_words,
-    remarks_of,
 )
 from quorumquake.reports.first_screen import fit
 from quorumquake.reports.text_page import Page
@@ -27,7 +28,7 @@ _HEADS: Final = (
     ("", "", "in", "writes", "reads", "", "slow", "whole"),
     ("failure", "lost", "doubt", "down", "down", "failed", "(p99)", "again"),
 )
-_REMARKS: Final = 4  # the page has all
+_REMARKS: Final = 5  # the page has all
 _NAME: Final = 20  # characters
 
 
@@ -36,7 +37,9 @@ def drill_screen(result: DrillResult) -> str:
     lines = lines_of(result.repeats, result.rows)
     page = Page()
     add_headline(page, result.headline, result.code)
-    for text in fit(f"{loss_sentence(result.repeats)} {outage_sentence(lines)}", WIDTH, 4):
+    loss = loss_sentence(result.repeats)
+    is_in_headline = result.code == ExitCode.VALID and loss == NO_LOSS
+    for text in fit(outage_sentence(lines) if is_in_headline else f"{loss} {outage_sentence(lines)}", WIDTH, 4):
         page.line(text)
     if result.is_simulated:
         page.line(SIMULATION, "yellow")
@@ -67,7 +70,8 @@ def _add_table(page: Page, lines: Sequence[Line]) -> None:
     before = ""
     for line, figures, ranges in zip(lines, texts[2::2], texts[3::2], strict=True):
         reason = _reason(line)
-        words = fit(f"{line.state}: as above" if reason == before else reason, WIDTH - margin, 2) if reason else []
+        is_repeated = reason == before and not line.cells
+        words = fit(f"{line.state}: as above" if is_repeated else reason, WIDTH - margin, 2) if reason else []
         before = reason
         if line.cells:
             page.line(figures, "red" if line.cells["lost"].tone == "bad" else "")
@@ -103,7 +107,7 @@ def _add_verdicts(page: Page, result: DrillResult) -> None:
     if bad := [each for each in result.repeats if each.verdict != "valid"]:
         worst = next((each for each in bad if each.verdict == "anomaly"), bad[0])
         seed = f"seed {worst.seed}: " if result.repeats[1:] else ""
-        add_entry(page, worst.verdict, seed + (worst.summary or worst.headline), 4)
+        add_entry(page, "not valid", seed + (worst.summary or worst.headline), 4)
     for limit in result.limits:
         if limit.verdict != "holds":
             add_entry(page, "limit", f"{limit.text} is {limit.verdict}: {limit.why}")
@@ -113,8 +117,7 @@ def _add_verdicts(page: Page, result: DrillResult) -> None:
 
 def _add_remarks(page: Page, result: DrillResult, lines: Sequence[Line]) -> None:
     remarks = [("note", text) for text in general_remarks(result.repeats, result.notes)]
-    for text, names in remarks_of(lines).items():
-        remarks.append(("* note", f"{listed(names) if len(names) < 4 else count(len(names), 'failure')}: {text}"))
+    remarks += [("* note", text) for text in brief_remarks(lines)]
     for name, text in remarks[:_REMARKS]:
         add_entry(page, name, text)
     if remarks[_REMARKS:]:

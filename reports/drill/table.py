@@ -8,7 +8,7 @@ from typing import Final
 
 from quorumquake.harness.outcomes.drill import FailureSummary, Repeat
 from quorumquake.reports.drill.detail import Detail, detail_of
-from quorumquake.reports.drill.lines import Line, lines_of, remarks_of
+from quorumquake.reports.drill.lines import Line, lines_of
 
 # By the keys of ``COLUMNS``: the heading, the term of the field, and the meaning in plain words.
 HEADS: Final = {
@@ -52,7 +52,7 @@ class ShownTable:
 def shown_table(repeats: Sequence[Repeat], failures: Sequence[FailureSummary]) -> ShownTable:
     """Put the table into words, and draw its plots."""
     lines = lines_of(repeats, failures)
-    remarks = list(remarks_of(lines))
+    remarks = list(dict.fromkeys(remark for line in lines for remark in line.remarks))
     return ShownTable(
         lines=lines,
         details=[detail_of(number, line, repeats) for number, line in enumerate(lines)],

@@ -15,7 +15,9 @@ class Members(NamedTuple):
 
 
 BEDS = {
-    "chromium": Members(paths=("tests/reports/test_explorer_in_chromium.py", "tests/reports/test_html_in_chromium.py")),
+    "chromium": Members(
+        paths=tuple(f"tests/reports/test_{page}_in_chromium.py" for page in ("drill", "explorer", "html"))
+    ),
     "compose": Members(paths=("tests/servers/hosts/test_in_compose.py",)),
     "dask": Members(),
     "kubernetes": Members(paths=("tests/servers/kubernetes/",)),
