@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from quorumquake.checkers.run.stats import Outage
+from quorumquake.checkers.run.stats import Outage, with_causes
+from quorumquake.checkers.run.write_outages import WriteOutage
 from quorumquake.harness.core.text import count, duration, listed, period, printable
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan
@@ -47,6 +48,18 @@ def outage_faults(outage: Outage) -> str:
     elif outage.last is not None:
         began = f"{duration(outage.begin - outage.last.end_ns)} after {fault_names([outage.last])} had ended"
     return f"it began {began}" + (f"; later came {fault_names(coming)}" if coming else "")
+
+
+def write_outage_words(outage: WriteOutage | None, faults: Sequence[InjectedFault]) -> str:
+    """Describe the longest outage of writes, with the faults at that time; empty if there was none."""
+    if outage is None:
+        return ""
+    (found,) = with_causes([(outage.begin_ns, outage.end_ns)], faults)
+    cause = f"under {fault_names(found.faults)}" if found.faults else "without a fault"
+    if not found.faults and found.last is not None:
+        cause = f"{duration(found.begin - found.last.end_ns)} after {fault_names([found.last])} had ended"
+    where = "any region" if outage.key is None else f"the region of key {printable(str(outage.key), 40)}"
+    return f"{duration(outage.length)} {cause}: no write to {where} succeeded ({period(found.begin, found.end)})"
 
 
 def fault_names(faults: Sequence[InjectedFault | FaultSpan]) -> str:

@@ -20,6 +20,8 @@ from quorumquake.checkers.client_library import CLIENT_CHECKERS, NOT_READ_BACK
 from quorumquake.checkers.incidents.diagnosis import node_names
 from quorumquake.checkers.models import is_model
 from quorumquake.checkers.run.outline import LongHistory, compared_reads
+from quorumquake.checkers.run.stats import Outage
+from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
@@ -228,7 +230,10 @@ def _render_long_run(
 def _timeline(history: History, results: Results, involved: Sequence[OpView], seen: Overview) -> dict[str, Any]:
     """Return the template's ``window`` and ``timeline``. ``involved`` are the operations of the first anomaly."""
     anomaly = wording.leading_anomaly(results) if results.anomalies() else None
-    window = window_around(history, involved, seen.longest_outage, anomaly)
+    outage = seen.longest_outage
+    if (writes := write_outage_in(results)) and (outage is None or writes.length > outage.length):
+        outage = Outage(writes.begin_ns, writes.end_ns, (), None)
+    window = window_around(history, involved, outage, anomaly)
     return {"window": window, "timeline": draw_timeline(history, window, involved, seen.causes) if window else ""}
 
 
@@ -263,6 +268,7 @@ def _render(
         missed=missed_line(results),
         sections=placed,
         outages=outage_rows(seen.outages),
+        write_outage=fault_wording.write_outage_words(write_outage_in(results), seen.causes),
         options=applied_settings(spec),
         command=applied_command(spec),
         **values,

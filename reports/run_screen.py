@@ -13,6 +13,7 @@ from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.gist import after_gist
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.run.coverage import Coverage
+from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
 from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.text import count, duration, length
@@ -24,7 +25,7 @@ from quorumquake.reports.advice import advice_on
 from quorumquake.reports.advisory import reported_notice
 from quorumquake.reports.blame import origin_words
 from quorumquake.reports.epoch_words import EPOCHS
-from quorumquake.reports.fault_wording import in_force_words
+from quorumquake.reports.fault_wording import in_force_words, write_outage_words
 from quorumquake.reports.findings import add_known_notices
 from quorumquake.reports.first_screen import COLUMNS, FirstScreen, fault_totals, fit, some_of
 from quorumquake.reports.leading import leading
@@ -172,9 +173,11 @@ def _add_tested(screen: FirstScreen, results: Results, seen: Overview, folder: R
     screen.fact("faults", fault_totals(verified, len(seen.faults) - verified.total()) if seen.faults else "none")
     screen.fact(STORM, results.details_of(STORM).get(MEASURED, ""))
     screen.optional("upgrade", upgrade_lines(results)[0] if steps_in(results) else "")
+    if words := write_outage_words(write_outage_in(results), seen.causes):
+        screen.fact("writes", f"the longest outage took {words}")
     if seen.served_share is not None:
         outage = seen.longest_outage if seen.outages else None
-        longest = f"; the longest outage took {duration(outage.length)}" if outage else ""
+        longest = f"; no operation succeeded for up to {duration(outage.length)}" if outage else ""
         screen.optional("served", served_words(seen.served_share) + longest)
     if results.reach:
         events = [event_count(row, times) for row, times in results.reach.counts.items() if times]

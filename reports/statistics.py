@@ -9,12 +9,13 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.backups.checker import NAME as BACKUPS
-from quorumquake.checkers.bank.columns import OLD_SNAPSHOT, READ
+from quorumquake.checkers.bank.columns import OLD_SNAPSHOT, PARTIAL, READ
 from quorumquake.checkers.run.coverage import MOST_INFO
 from quorumquake.checkers.run.outline import LongHistory
 from quorumquake.checkers.run.stats import (
     NOTABLE_NS,
     Outage,
+    Stats,
     clients_work,
     measure_recovery,
     outages,
@@ -23,6 +24,7 @@ from quorumquake.checkers.run.stats import (
     with_causes,
 )
 from quorumquake.checkers.run.upgrade_steps import UPGRADE
+from quorumquake.checkers.run.write_outages import WRITE_OUTAGE, write_outage_in
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import OK_CODE
@@ -34,6 +36,7 @@ Frame = Any  # a ``pandas.DataFrame``, whose types pyright cannot follow
 Series = Any  # a ``pandas.Series``
 
 BACKUP_LAG: Final = "backup-lag"
+WRITES_DOWN: Final = "write-outage"
 _QUANTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99}
 _STEPS: Final = 300  # points of a curve of balances
 _ACCOUNTS: Final = 24  # accounts that are drawn
@@ -125,6 +128,13 @@ def measure_lag(results: Results) -> dict[str, float]:
     return {BACKUP_LAG: max(lag for _, lag in lags) / SECOND} if lags else {}
 
 
+def measure_writes(results: Results) -> dict[str, float]:
+    """Return the longest outage of writes in seconds, as ``WRITES_DOWN``; nothing if it was not measured."""
+    outage = write_outage_in(results)
+    is_measured = WRITE_OUTAGE in results.details_of(Stats.name)
+    return {WRITES_DOWN: outage.length / SECOND if outage else 0.0} if is_measured else {}
+
+
 def _latencies(history: History) -> list[float]:
     if isinstance(history, LongHistory):
         return [history.outline.latency(share) / SECOND for share in _QUANTILES.values()]
@@ -185,13 +195,14 @@ def balances(history: History) -> Balances | None:
         return None
     op = np.repeat(np.arange(history.n), np.diff(history.row_start))
     read = (history.type == OK_CODE) & (history.f == history.f_names.index("read"))
+    flags = history.fields.get("flags", np.zeros(history.n, np.int64))
+    read &= (flags & PARTIAL) == 0  # a sum of some accounts is no total
     is_read = read[op] & (history.rows.get("kind", READ) == READ)
     op, account, balance = op[is_read], history.rows["account"][is_read], history.rows["balance"][is_read]
     if not len(op):
         return None
     firsts = np.flatnonzero(np.diff(op, prepend=-1))
     totals: Series = pd.Series(np.add.reduceat(balance, firsts, dtype=np.int64), op[firsts])
-    flags = history.fields.get("flags", np.zeros(history.n, np.int64))
     is_current = ((flags & OLD_SNAPSHOT) == 0)[op]
     accounts = np.sort(pd.unique(account[is_current]))
     is_drawn = is_current & np.isin(account, accounts[:_ACCOUNTS])

@@ -12,6 +12,7 @@ from quorumquake.checkers.client_library import CLIENT_LIBRARY
 from quorumquake.checkers.library.blame import CLIENT_DAMAGE
 from quorumquake.checkers.models import weakest_broken
 from quorumquake.checkers.run.stats import NOTABLE_NS
+from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.text import (
     count,
@@ -37,7 +38,7 @@ from quorumquake.reports.anomaly_text import (
     add_story,
 )
 from quorumquake.reports.epoch_words import epoch_lines
-from quorumquake.reports.fault_wording import outage_faults
+from quorumquake.reports.fault_wording import outage_faults, write_outage_words
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
 from quorumquake.reports.leading import with_leading_first
 from quorumquake.reports.model_table import as_text, boundary_words, promised, read_levels
@@ -108,7 +109,7 @@ def run_text(
         page.entry("" if number else "upgrade", words)
     for name, words in filter(itemgetter(1), (("requests", request_counts(results)), ("modes", modes_used(results)))):
         page.entry(name, words)
-    _add_availability(page, seen, leaders)
+    _add_availability(page, results, seen, leaders)
     _add_reach(page, results)
     _add_advisories(page, results)
     _add_exits(page, results)
@@ -219,8 +220,10 @@ def _add_operations(page: Page, outcomes: tuple[int, int, int], seen: Overview |
     page.entry("operations", f"{sum(outcomes):,}{took}: {ok:,} ok, {fail:,} fail, {info:,} info{share}")
 
 
-def _add_availability(page: Page, seen: Overview, leaders: Sequence[LeaderChange]) -> None:
-    """Add how long the cluster served, and the longest outage, slowest recovery and changes of leaders, if any."""
+def _add_availability(page: Page, results: Results, seen: Overview, leaders: Sequence[LeaderChange]) -> None:
+    """Add how long the cluster served, and the longest outages, slowest recovery and changes of leaders, if any."""
+    if words := write_outage_words(write_outage_in(results), seen.causes):
+        page.entry("writes", f"the longest outage took {words}")
     if seen.served_share is not None:
         page.entry("served", served_words(seen.served_share))
     if seen.longest_outage is not None and seen.outages:

@@ -128,6 +128,10 @@ class Append(InEpochs):
             operations.append(["r", draw.choice(self._in_use), None] if reads else self._next_append(draw))
         return "txn", draw.shuffle(operations)
 
+    def keys_to_write(self, op: Op) -> list[Any]:
+        """Return the keys of the micro-operations that write."""
+        return [key for f, key, _ in op.value if f != "r"] if op.f == "txn" else super().keys_to_write(op)
+
     def _next_append(self, draw: Stream) -> MicroOp:
         slot = draw.below(len(self._in_use))
         key = self._in_use[slot]

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from quorumquake.checkers.kinds import COUNTER
+from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.workloads.parts.base import KEYS, TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction
@@ -24,6 +27,10 @@ class Counter(TxnWorkload):
     async def read(self, txn: Reads, _: None) -> int:
         """Add up all counters in one snapshot."""
         return sum((await txn.scan()).values())
+
+    def keys_to_write(self, op: Op) -> list[Any]:
+        """Return the amount of an increment, which is its key."""
+        return [op.value] if op.f == "add" else super().keys_to_write(op)
 
     def next_write(self, draw: Stream) -> tuple[str, int]:
         """Draw an increment of a random counter."""

@@ -83,6 +83,10 @@ class Raw(TxnWorkload):
         pairs = [(key, next(self.unique)) for key in self._some(draw, f, self._keys)]
         return f, [[key, [self._latest.get(key), new] if f == "cas" else new] for key, new in pairs]
 
+    def keys_to_write(self, op: Op) -> list[Any]:
+        """Return the keys of a put, a delete or a compare-and-swap."""
+        return [key for key, _ in op.value] if op.f in _WRITES else []
+
     def _draw_call(self, draw: Stream, calls: Sequence[str]) -> str:
         return draw.choice([f for f in calls if self._has(f)])
 

@@ -62,6 +62,10 @@ class Register(InEpochs):
             return "write", [key, value]
         return "cas", [key, [self._latest.get(key), value]]
 
+    def keys_to_write(self, op: Op) -> list[Any]:
+        """Return the register of a write or a compare-and-set."""
+        return [op.value[0]] if op.f in ("write", "cas") else super().keys_to_write(op)
+
     def _open_keys(self) -> Sequence[int]:
         """Return the registers that the next operation may use."""
         return self._keys

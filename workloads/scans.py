@@ -10,7 +10,7 @@ from quorumquake.checkers.store.scans import INITIAL, LEFT_OUT, TOGGLE, find_wro
 from quorumquake.cluster.api import Snapshot, Txn
 from quorumquake.cluster.api.store import ScansReverse, driver_lacks, scans_reverse
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
-from quorumquake.harness.core.op import READ, STALE_READ
+from quorumquake.harness.core.op import READ, STALE_READ, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.workloads.parts.base import TARGETS, TxnWorkload, read_share
 from quorumquake.workloads.parts.client import REGIONS, Key, Keyspace, Transaction, TxnClient
@@ -117,6 +117,10 @@ class Scans(TxnWorkload):
         """Draw a toggle of a few keys, which deletes the present keys and inserts the absent ones."""
         keys = {self._draw_key(draw) for _ in range(draw.between(1, MOST_KEYS))}
         return TOGGLE, {"id": next(self.unique), "keys": sorted(keys)}
+
+    def keys_to_write(self, op: Op) -> list[Any]:
+        """Return the keys of a toggle."""
+        return op.value["keys"] if op.f == TOGGLE else []
 
     def _draw_key(self, draw: Stream) -> int:
         pace = 0

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from quorumquake.checkers.kinds import SET
+from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.workloads.parts.base import TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Key, Reads, Transaction
@@ -24,6 +27,10 @@ class Set(TxnWorkload):
     async def read(self, txn: Reads, _: None) -> list[Key]:
         """Read all elements in one snapshot."""
         return list(await txn.scan())
+
+    def keys_to_write(self, op: Op) -> list[Any]:
+        """Return the element of an addition, which is its key."""
+        return [op.value] if op.f == "add" else super().keys_to_write(op)
 
     def next_write(self, _: Stream) -> tuple[str, int]:
         """Return an operation that adds a new, unique element."""

@@ -9,7 +9,7 @@ from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.store.weak_reads import CHECKER, find_wrong_reads
 from quorumquake.cluster.api import READ_WEAKLY, ReadFrom
 from quorumquake.harness.core.interfaces import Checker
-from quorumquake.harness.core.op import HIGHEST, READ, WEAK_READS
+from quorumquake.harness.core.op import HIGHEST, READ, WEAK_READS, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.system.aio import all_of
 from quorumquake.workloads.parts.base import TARGETS, TxnWorkload, read_share
@@ -44,6 +44,10 @@ class WeakReads(TxnWorkload):
     def next_write(self, draw: Stream) -> tuple[str, Any]:
         """Draw a write of up to three keys, so that some commits fail after a prewrite."""
         return "write", [[key, next(self.unique)] for key in draw.sample(_KEYS, draw.between(1, 3))]
+
+    def keys_to_write(self, op: Op) -> list[Any]:
+        """Return the keys of a write."""
+        return [key for key, _ in op.value] if op.f == "write" else []
 
     def next_read(self, draw: Stream) -> tuple[str, Any]:
         """Draw a way to read, and its keys. A key may come several times."""

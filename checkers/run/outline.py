@@ -20,6 +20,7 @@ from quorumquake.checkers.arrays import Calls, calls_of, grouped
 from quorumquake.checkers.run.coverage import Coverage, Shown
 from quorumquake.checkers.run.reads import ReadStatistics, find_reads
 from quorumquake.checkers.run.stats import NOTABLE_NS, OUTCOMES, QUANTILES, availability, clients_work, count_errors
+from quorumquake.checkers.run.write_outages import RegionWrites, write_outage_details
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import AT, PART, READBACK, Op
@@ -54,6 +55,7 @@ class EpochSummary(msgspec.Struct):
         longest_gap: the two successes that are furthest apart while it was the current epoch.
         kept: of some operations the time of the invocation and of the completion (-1: none), the outcome, the process.
         reads: the statistics of each way to read, if the run compares them; None in the files of older versions.
+        writes: when each region took writes; None if that could not be measured, or in the files of older versions.
     """
 
     sha256: str
@@ -68,6 +70,7 @@ class EpochSummary(msgspec.Struct):
     longest_gap: tuple[int, int]
     kept: list[tuple[int, int, int, int]]
     reads: dict[str, ReadStatistics] | None = None
+    writes: list[RegionWrites] | None = None
 
 
 def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
@@ -219,6 +222,7 @@ class Outline:
         self._latencies: dict[str, dict[str, Counter[int]]] = defaultdict(lambda: defaultdict(Counter))
         self._errors: dict[str, Any] = {"looked_at": 0, "of": 0, "fail": Counter(), "info": Counter()}
         self._kept = [np.zeros((0, 4), np.int64)]
+        self._writes: list[RegionWrites] | None = []
         self.longest_gap = (0, 0)
         self.reads: dict[str, ReadStatistics] | None = {}
 
@@ -234,6 +238,10 @@ class Outline:
             self.reads = None
         else:
             self.reads |= {way: reads + self.reads.get(way, ReadStatistics()) for way, reads in summary.reads.items()}
+        if self._writes is None or summary.writes is None:
+            self._writes = None
+        else:
+            self._writes += summary.writes
         for name, value in summary.errors.items():
             self._errors[name] += Counter(value) if isinstance(value, dict) else value
         for f, counts in summary.counts.items():
@@ -276,6 +284,7 @@ class Outline:
         found = availability(self.skeleton, threads)
         if (longest := found["longest_outage"]) and longest["end_ns"] - longest["begin_ns"] <= NOTABLE_NS:
             found["longest_outage"] = dict(zip(("begin_ns", "end_ns"), self.longest_gap, strict=True))
+        found |= write_outage_details(self._writes)
         return {"operations": self.outcomes(), "by_f": self.by_kind(), "errors": errors} | found
 
     @functools.cached_property

@@ -16,9 +16,14 @@ from quorumquake.harness.core.reach import ROWS, Reach, total_reach
 from quorumquake.harness.core.text import upper_first
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports.reach import row_name
-from quorumquake.reports.statistics import BACKUP_LAG
+from quorumquake.reports.statistics import BACKUP_LAG, WRITES_DOWN
 
-MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", "throughput", BACKUP_LAG)
+MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", WRITES_DOWN, "throughput", BACKUP_LAG)
+_UNMEASURED: Final = {  # why a run may lack a measure
+    **dict.fromkeys(READ_MEASURES, "no such read was measured; see --read-from and --zones"),
+    BACKUP_LAG: "the run had no --backups",
+    WRITES_DOWN: "the history names no keys that were written to TiKV",
+}
 
 
 class GateLimit(NamedTuple):
@@ -92,7 +97,7 @@ def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutc
 def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
     """Return a run's outcome after checking it against performance limits such as ``p99 < 200ms``.
 
-    A valid outcome fails if a limit is broken, and becomes unknown if a limit on reads or backups was not measured.
+    A valid outcome fails if a limit is broken, and becomes unknown if the run lacks the measure of a limit.
 
     Known anomalies excuse no broken limit.
     """
@@ -101,13 +106,9 @@ def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
         for each in limits
         if each.measure in outcome.measures and not each.holds(outcome.measures[each.measure], each.value)
     ]
-    idle = [
-        each for each in limits if each.measure in (*READ_MEASURES, BACKUP_LAG) and each.measure not in outcome.measures
-    ]
+    idle = [each for each in limits if each.measure in _UNMEASURED and each.measure not in outcome.measures]
     if outcome.code == ExitCode.VALID and idle and not broken:
-        no_read = "no such read was measured; see --read-from and --zones"
-        lack = "the run had no --backups" if idle[0].measure == BACKUP_LAG else no_read
-        summary = f"{idle[0].text}, but {lack}"
+        summary = f"{idle[0].text}, but {_UNMEASURED[idle[0].measure]}"
         return msgspec.structs.replace(
             outcome, code=ExitCode.UNKNOWN, headline="A limit was not tested", summary=summary
         )

@@ -13,6 +13,8 @@ from quorumquake.checkers.incidents.diagnosis import with_incidents
 from quorumquake.checkers.library.blame import is_only_of_cluster
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.run.coverage import Coverage
+from quorumquake.checkers.run.stats import Stats
+from quorumquake.checkers.run.write_outages import Layout, RegionWrites, write_outage_details, writes_by_region
 from quorumquake.harness.check.stored_run import read_description
 from quorumquake.harness.check.verdicts import Report, ignore, merged, require_whole, run_checkers
 from quorumquake.harness.config.fault_choice import FaultChoice
@@ -26,7 +28,7 @@ from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.tested_system import system_of
+from quorumquake.harness.tested_system import OTHER_SYSTEMS, system_of
 from quorumquake.nemesis.registry import NEMESES, beyond_assumptions
 from quorumquake.workloads.parts.modes import Modes
 from quorumquake.workloads.parts.registry import make_workload, traits_of
@@ -149,7 +151,21 @@ class Check:
         if undecided := set(self.models).difference(*(verdict.models for verdict in results.verdicts)):
             note = f"no checker of the workload {self.spec.workload} decides {listed(sorted(undecided))}"
             results.verdicts.append(Verdict("models", "unknown", note=note))
+        for verdict in results.verdicts:
+            if verdict.checker == Stats.name and is_whole and not in_progress:
+                verdict.details = verdict.details | write_outage_details(self.writes(history))
         return merged(results, results.verdicts, history)
+
+    def writes(self, history: History, *, is_whole: bool = True) -> list[RegionWrites] | None:
+        """Return when each region of TiKV took writes; None if the history does not show that."""
+        if self.spec.system_name in OTHER_SYSTEMS:
+            return None
+        traits = traits_of(self.workload)
+        try:
+            layout = Layout(traits.keys_to_write, traits.stored_key, sorted(self.workload.split_keys()))
+            return writes_by_region(history, layout, is_whole=is_whole)
+        except Exception:  # noqa: BLE001 (a user's workload may raise anything, and a measure must not cost the verdict)
+            return None
 
     def decide(
         self,

@@ -51,7 +51,9 @@ def check_epoch(check: Check, history: History, run: RunFolder) -> Checked:
 
 
 def _summary_of(check: Check, history: History) -> EpochSummary:
-    return summarise(history, check.coverage({"main": 0}).measure(history), check.spec.concurrency, check.spec.zones)
+    summary = summarise(history, check.coverage({"main": 0}).measure(history), check.spec.concurrency, check.spec.zones)
+    summary.writes = check.writes(history, is_whole=False)
+    return summary
 
 
 def load_common(folder: RunFolder) -> History | None:

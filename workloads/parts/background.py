@@ -39,6 +39,10 @@ class SingleKeys(TxnWorkload):
         """Draw a write of a unique value to a random key."""
         return "write", [draw.below(self.options["keys"]), next(self.unique)]
 
+    def keys_to_write(self, op: Op) -> list[Any]:
+        """Return the key of a write."""
+        return [op.value[0]] if op.f == "write" else super().keys_to_write(op)
+
 
 class Transfers(TxnWorkload):
     """Transfers between accounts. The workload needs the option ``accounts``."""
@@ -61,6 +65,10 @@ class Transfers(TxnWorkload):
     def next_write(self, draw: Stream) -> tuple[str, Any]:
         """Draw a transfer of a random amount between two accounts."""
         return "transfer", [*draw.sample(range(self.options["accounts"]), 2), draw.between(1, MOST)]
+
+    def keys_to_write(self, op: Op) -> list[Any]:
+        """Return the accounts of a transfer."""
+        return op.value[:2] if op.f == "transfer" else super().keys_to_write(op)
 
 
 class PossibleBalances:

@@ -216,6 +216,13 @@ class TxnWorkload:
         written = [key for notes in transactions for key in notes.get("written", ())]
         return written, [key for notes in transactions for key, _ in notes.get("reads", ())]
 
+    def keys_to_write(self, op: Op) -> list[Any]:
+        """Return the keys that an operation wrote or tried to write; empty if this entry does not say.
+
+        An operation that got no answer has recorded no keys. A workload whose values name them replaces this method.
+        """
+        return self.keys_used_by(op)[0]
+
     async def setup(self, store: Store) -> None:
         """Write the initial values; return once they are surely there."""
         initial = check_returned(self, "initial", "a dict of keys and their values", Mapping)

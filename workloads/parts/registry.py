@@ -55,6 +55,7 @@ class Traits(NamedTuple):
     independent: Callable[[str, Any], Any] = lambda _f, value: value
     stored_key: Callable[[Any, int], bytes | None] = lambda _key, _epoch: None
     keys_used_by: Callable[[Op], tuple[list[Any], list[Any]]] = lambda _op: ([], [])
+    keys_to_write: Callable[[Op], list[Any]] = lambda _op: []
 
 
 def traits_of(workload: Workload | type[Workload]) -> Traits:
