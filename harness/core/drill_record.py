@@ -30,10 +30,15 @@ class Begin(msgspec.Struct, frozen=True, tag="begin"):
 
 
 class Baseline(msgspec.Struct, frozen=True, tag="baseline"):
-    """A time without a fault, after the clients have warmed up."""
+    """A time without a fault, after the clients have warmed up.
+
+    Attributes:
+        facts: the size of the cluster at its end, and the machine of a real run, in words by their headings.
+    """
 
     start: int
     end: int
+    facts: dict[str, str] = {}
 
 
 class Regions(msgspec.Struct, frozen=True, tag="regions"):

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.harness.core.drill_table import Down
-from quorumquake.harness.core.text import count, lower_first
+from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.drill import Repeat
 from quorumquake.reports.drill.figures import UNKNOWN, seconds
 from quorumquake.reports.drill.lines import NO_FAILOVER, NOT_RUN, Line
@@ -39,7 +39,7 @@ def outage_sentence(lines: Sequence[Line]) -> str:
         return f"No measured failure stopped writes for more than {unseen}."
     down, line = max(outages, key=lambda each: _rank(each[0]))
     longest = max(outages, key=lambda each: each[0].seconds.least)
-    failure = lower_first(line.title)
+    failure = _in_sentence(line)
     if down.state == "failover":
         return f"The longest outage of writes lasted {_length(down)} ({failure})."
     until = "even after the repair" if down.state == "never" else "until the repair"
@@ -47,8 +47,12 @@ def outage_sentence(lines: Sequence[Line]) -> str:
     if others := {each.name for other, each in outages if other.state in NO_FAILOVER} - {line.name}:
         sentence += f" {count(len(others), 'more failure')} had no failover."
     if longest[0].seconds.least > down.seconds.least:
-        sentence += f" The longest outage lasted {_length(longest[0])} ({lower_first(longest[1].title)})."
+        sentence += f" The longest outage lasted {_length(longest[0])} ({_in_sentence(longest[1])})."
     return sentence
+
+
+def _in_sentence(line: Line) -> str:
+    return line.title if line.title.startswith("PD") else line.title[:1].lower() + line.title[1:]
 
 
 def _rank(down: Down) -> tuple[bool, bool, float]:

@@ -18,7 +18,7 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.command_options import SHAPING_A_DRILL
 from quorumquake.harness.config.given_options import read_settings
 from quorumquake.harness.config.options import SERVERS, RunSpec
-from quorumquake.harness.core.drill_record import DRILL, Begin
+from quorumquake.harness.core.drill_record import DRILL, Baseline, Begin
 from quorumquake.harness.core.drill_table import FAILURES, table_of
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_if_sound, read_json
@@ -82,7 +82,7 @@ def result_of(
         repeats=list(repeats),
         rows=rows,
         limits=judged,
-        facts=merged_facts(map(run_facts, runs)),
+        facts=merged_facts(run_facts(run) | _recorded_facts(run) for run in runs),
         settings=_options_of(spec) | dict(of_files) | _recorded_settings(runs),
         named=named,
     )
@@ -117,6 +117,10 @@ def _amounts(server: str, table: dict[str, Any]) -> dict[str, str]:
         for key, value in each_setting(table)
         if isinstance(value, int | float) or _AMOUNT.fullmatch(str(value))
     }
+
+
+def _recorded_facts(run: RunFolder) -> dict[str, str]:
+    return next((entry.facts for entry in DRILL.read(run) if isinstance(entry, Baseline)), {})
 
 
 def _recorded_settings(runs: Sequence[RunFolder]) -> dict[str, str]:

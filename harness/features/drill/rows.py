@@ -97,7 +97,7 @@ class Rows:
         self._service.begin_baseline()
         await self._pause(length_ns)
         end = self._clock.now()
-        self._record(Baseline(start, end))
+        self._record(Baseline(start, end, self._watch.facts(is_real=not self._run.cluster.deterministic)))
         return "" if self._service.end_baseline(end - start) else "no payment succeeded before the first failure"
 
     async def _carry_out_row(self, row: PlannedFailure, title: str, *, is_last: bool) -> str:

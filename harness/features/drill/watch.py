@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import platform
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
@@ -10,7 +11,10 @@ from typing import Any, Final
 
 from quorumquake.cluster.api.lookout import Lookout, SeenRegion, SeenStores
 from quorumquake.harness.core.drill_record import Entry, Event, Regions, Strain
+from quorumquake.harness.core.text import count, either, size
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
+from quorumquake.harness.system.memory import Memory
+from quorumquake.harness.system.tuning import usable_cores
 
 _REGIONS_NS: Final = 250 * MILLISECOND
 _SERVERS_NS: Final = 500 * MILLISECOND
@@ -55,6 +59,16 @@ class Watch:
     def regions_led(self) -> Counter[str]:
         """Return how many regions with accounts each store leads."""
         return Counter(region.leader for region in self.regions if region.leader)
+
+    def facts(self, *, is_real: bool) -> dict[str, str]:
+        """Describe what PD has shown of the cluster, and the machine, for the page."""
+        replicas = sorted({len(region.voters) for region in self.regions})
+        facts = {
+            "stores": str(len(self.stores.states)) if self.stores else "",
+            "replicas": either([str(each) for each in replicas]),
+            "machine of the harness": _describe_machine() if is_real else "",
+        }
+        return {name: fact for name, fact in facts.items() if fact}
 
     def slow_score(self, store: str) -> int:
         """Return a store's slow score; 0 if it is not known."""
@@ -119,6 +133,12 @@ class Watch:
 
 def _places(regions: list[SeenRegion]) -> list[tuple[int, range, str]]:
     return [(each.id, each.keys, each.leader) for each in regions]
+
+
+def _describe_machine() -> str:
+    room = Memory().shared(with_swap=False)
+    memory = f", {size(room.total)} of memory" if room and room.total else ""
+    return f"{count(usable_cores(), 'core')}{memory}, {platform.system()} on {platform.machine()}"
 
 
 def _read_times() -> tuple[int, int, float, float] | None:
