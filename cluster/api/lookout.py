@@ -39,11 +39,13 @@ class SeenStores(NamedTuple):
         states: such as ``Up`` or ``Disconnected``.
         slow_scores: from 1 to 100; empty if the stores report none.
         evicted: those whose leaders PD moves away because they were slow; None if PD does not say.
+        busy: those that get no leaders yet, as after a start.
     """
 
     states: Mapping[str, str]
     slow_scores: Mapping[str, int] = {}
     evicted: tuple[str, ...] | None = ()
+    busy: tuple[str, ...] = ()
 
 
 class Lookout(Protocol):

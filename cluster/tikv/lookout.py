@@ -130,15 +130,18 @@ class TikvLookout:
         with contextlib.suppress(*_NO_USE):
             states: dict[str, str] = {}
             scores: dict[str, int] = {}
+            busy: list[str] = []
             for entry in (await self._api.get("/stores"))["stores"]:
                 store = entry["store"]
                 name = self._names[store["id"]] = self._name_at(store["address"])
                 states[name] = store["state_name"]
                 if score := entry.get("status", {}).get("slow_score"):
                     scores[name] = int(score)
+                if entry.get("status", {}).get("is_busy"):
+                    busy.append(name)
                 if status := store.get("status_address"):
                     self._status_urls[name] = self._access.url(reachable_status_address(store["address"], status))
-            return SeenStores(states, scores, await self._evicted())
+            return SeenStores(states, scores, await self._evicted(), tuple(busy))
         return None
 
     async def _evicted(self) -> tuple[str, ...] | None:

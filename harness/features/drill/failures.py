@@ -23,7 +23,7 @@ WARM_UP_NS: Final = 10 * SECOND
 SMALLEST_GROUP: Final = 3  # in which one server is a minority
 _BASELINE_S: Final = (10, 30)  # the shortest, for a short --failure-time, and the usual one
 # These three only serve to estimate the length of a drill.
-_RECOVERY_S: Final = 15
+_RECOVERY_S: Final = 20
 _SLOW_SCORE_S: Final = 75  # for the score of an evicted store to fall
 _RESTART_S: Final = {"simulated": 4, "real": 25}  # for each server
 

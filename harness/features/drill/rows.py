@@ -31,6 +31,8 @@ _RETRY_NS: Final = 2 * SECOND
 _REPAIRS: Final = 5  # attempts
 _UPGRADE_TRIES: Final = 30  # for each server, while the cluster is not ready for it
 _TARGET_NS: Final = 120 * SECOND  # the longest wait until a target is ready for its failure
+_REST_NS: Final = 5 * SECOND  # without a move of a leader
+_AWAIT_REST_NS: Final = 40 * SECOND  # at most, because a busy cluster never rests
 _FRESH_SCORE: Final = 2  # a slow score doubles every 3 s, so PD evicts a store with a higher one too early
 
 
@@ -103,6 +105,7 @@ class Rows:
     async def _carry_out_row(self, row: PlannedFailure, title: str, *, is_last: bool) -> str:
         """Carry out a failure and wait. Return why it spoils later rows; raise NotApplicable if it cannot begin."""
         failure = TABLE[row.name]
+        await self._await_rest()
         given, nodes = await self._await_target(failure, row.kind)
         duration = duration_ns(failure, self._timers, self._run.features.spec.failure_time_s)
         ids = [next(self._ids) for _ in (nodes if row.kind == UPGRADE else [row])]
@@ -121,6 +124,12 @@ class Rows:
         return ended.why_unsettled and f"the cluster had not recovered from {row.name}: {ended.why_unsettled}"
 
     # The target.
+
+    async def _await_rest(self) -> None:
+        """Let PD give leaders back to a store that has returned, or it would take them from the next target."""
+        deadline = self._clock.now() + _AWAIT_REST_NS
+        while (until := min(self._watch.restless_at + _REST_NS, deadline)) > self._clock.now():
+            await self._clock.sleep_until(until)
 
     async def _await_target(self, failure: Failure, kind: str) -> tuple[dict[str, Any], Sequence[str]]:
         """Choose the target, once the guards allow it and its slow score has fallen. Raises NotApplicable."""

@@ -31,6 +31,7 @@ class Watch:
         last_pd_leader: the last one that it had.
         stores: None while PD does not answer.
         evicted: the stores that PD has last listed as slow.
+        restless_at: when a leader has last moved, or a store was last unable to take leaders.
     """
 
     def __init__(self, lookout: Lookout, accounts: int, clock: Clock, record: Callable[[Entry], None]) -> None:
@@ -42,6 +43,7 @@ class Watch:
         self.pd_leader = ""
         self.stores: SeenStores | None = None
         self.evicted: tuple[str, ...] = ()
+        self.restless_at = 0
         self.last_pd_leader = ""
         self._total = self._recorded_total = 0
         self._answered: Counter[str] = Counter()  # when each question was last asked with success
@@ -91,7 +93,10 @@ class Watch:
         is_complete = all(each.leader for each in found)
         before = {each.id: each.leader for each in self.regions}
         found = [each._replace(leader=each.leader or before.get(each.id, "")) for each in found]
-        if _places(found) != _places(self.regions) or self._total != self._recorded_total:
+        has_moved = _places(found) != _places(self.regions)
+        if has_moved:
+            self.restless_at = self._clock.now()
+        if has_moved or self._total != self._recorded_total:
             of_accounts = [each.id for each in found for _ in each.keys]
             leaders = {each.id: each.leader for each in found if each.leader}
             self._record(Regions(self._clock.now(), self._answered["regions"], of_accounts, leaders, self._total))
@@ -111,6 +116,8 @@ class Watch:
 
     async def _look_at_stores(self, began: int) -> None:
         self.stores = await self._lookout.stores()
+        if self.stores and (self.stores.busy or self.evicted):
+            self.restless_at = self._clock.now()
         if self.stores is None or (evicted := self.stores.evicted) is None:
             return
         for store in sorted(set(evicted).symmetric_difference(self.evicted)):
