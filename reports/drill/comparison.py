@@ -6,9 +6,16 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.history.run_folder import write_whole
-from quorumquake.harness.outcomes.drill import COLUMNS, ComparedFailure, DrillComparison, DrillSide, Summary
+from quorumquake.harness.outcomes.drill import (
+    COLUMNS,
+    ComparedFailure,
+    ComparedFigure,
+    DrillComparison,
+    DrillSide,
+    Summary,
+)
 from quorumquake.reports.drill.figures import figure_text, median_text, range_text
 from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, aligned
 from quorumquake.reports.drill.lines import title_of
@@ -40,12 +47,18 @@ def _figures(row: ComparedFailure) -> list[_Compared]:
             column,
             _words(column, each.a),
             _words(column, each.b),
-            f"needs {each.repeats_needed or 'more'} repeats" if each.judgement == "more-repeats" else each.judgement,
+            _judgement(each),
             each.test,
         )
         for column, each in row.columns.items()
         if column in COLUMNS
     ]
+
+
+def _judgement(figure: ComparedFigure) -> str:
+    if figure.judgement != "more-repeats":
+        return figure.judgement
+    return f"needs ~{figure.repeats_needed} runs" if figure.repeats_needed else "needs more runs"
 
 
 def _words(column: str, summary: Summary | None) -> tuple[str, str]:
@@ -89,7 +102,7 @@ def _add_table(text: Page, rows: Sequence[ComparedFailure]) -> None:
         shown = [each for each in _figures(row) if not is_short or _matters(each)]
         for number, each in enumerate(shown):
             name = "" if number else printable(row.failure, _NAME)
-            cells.append((name, each.column, *each.a, *each.b, each.judgement.replace(" repeats", " runs")))
+            cells.append((name, each.column, *each.a, *each.b, each.judgement))
     if not any(row[3] or row[5] for row in cells[1:]):
         cells = [(*row[:3], row[4], row[6]) for row in cells]
     left = (0, 1, len(cells[0]) - 1)
@@ -123,12 +136,14 @@ def write_comparison_page(comparison: DrillComparison, path: Path) -> None:
         ("verdict", a.headline, b.headline),
         *((name, a.facts.get(name, "not recorded"), b.facts.get(name, "not recorded")) for name in a.facts | b.facts),
     ]
+    title, _, rest = comparison.headline.partition("; ")
     page = render_page(
         "drill_comparison",
-        comparison.headline,
+        title,
         comparison.code,
         subject="comparison of two drills",
         comparison=comparison,
+        lead=upper_first(rest),
         facts=facts,
         settings=[(each.name, each.a or _NOT_SET, each.b or _NOT_SET) for each in comparison.settings],
         rows=[(title_of(row.failure), row.why, _figures(row)) for row in comparison.rows],

@@ -97,7 +97,7 @@ def range_text(column: str, summary: Summary | None) -> str:
         least, most = summary.lowest.least, summary.highest.most
         if most is None:
             return f"{_down(least, 0)}-{_down(summary.highest.least, 0)}+ s"
-        return f"{_down(least, _digits(most))}-{_up(most, _digits(most))} s"
+        return f"{_down(least, _digits(most)) if least >= 0.1 else 0}-{_up(most, _digits(most))} s"
     unit = high.lstrip("<> 0123456789.,")
     if unit == "s" and low.endswith("ms"):
         low = f"{summary.lowest.least:.1g}"

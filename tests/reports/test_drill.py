@@ -10,14 +10,20 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.harness.campaigns.drill.compare import comparison_of
-from quorumquake.harness.core.drill_table import FAILURES, Down, Row, Seconds, Step, Transfers
+from quorumquake.harness.core.drill_table import DRILL_CHECKER, FAILURES, Down, Row, Seconds, Step, Transfers
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.op import INVOKE, Op
+from quorumquake.harness.core.verdict import Results, Verdict
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
 from quorumquake.harness.outcomes.drill import LimitOutcome
 from quorumquake.reports import plots
 from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
 from quorumquake.reports.drill.figures import bounds, latency, seconds, share
 from quorumquake.reports.drill.page import render_drill
 from quorumquake.reports.drill.screen import drill_screen
+from quorumquake.reports.drill.section import drill_sections
+from quorumquake.reports.html import render_report
 from tests.reports.made_drills import every_state, failover, result, row, table
 from tests.support.properties import examples
 
@@ -141,6 +147,16 @@ def test_the_page_begins_with_the_result():
 def test_a_simulation_says_so(view):
     assert "simulation" in view(result([table(row())], is_simulated=True))
     assert "simulation" not in view(result([table(row())]))
+
+
+def test_the_report_of_a_run_has_the_table_only_if_it_was_a_drill():
+    details = {"table": msgspec.to_builtins(every_state())}
+    results = Results(verdicts=[Verdict(DRILL_CHECKER, True, details=details)])
+    page = render_report(
+        results, History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder()), sections=drill_sections(results)
+    )
+    assert all(words in page for words in ("worth 1,234", "&gt; 61 s", "the cluster has no zones"))
+    assert drill_sections(Results()) == []
 
 
 def test_a_comparison_shows_both_sides_and_the_judgement(tmp_path):
