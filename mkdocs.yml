@@ -72,6 +72,7 @@ nav:
       - how-to/known.md
       - how-to/broken-rules.md
   - Test your cluster:
+      - how-to/drill.md
       - how-to/own-cluster.md
       - how-to/kubernetes.md
       - how-to/connecting.md
@@ -100,6 +101,7 @@ nav:
       - reference/raft.md
       - reference/settling.md
       - reference/stalls.md
+      - reference/drill.md
       - reference/storms.md
       - reference/backups.md
       - reference/change-feed.md
