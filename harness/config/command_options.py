@@ -185,7 +185,7 @@ class DriverTestOptions(Output):
 DETAILED_OUTPUT: Final = options_of(DetailedOutput)
 GUARANTEES: Final = options_of(GuaranteeOptions)
 DRILL: Final = options_of(DrillOptions)
-LOAD_OF_DRILL: Final = {name: RUN[name] for name in ("payments", "failure-time", "preload") if name in RUN}
+LOAD_OF_DRILL: Final = {name: RUN[name] for name in ("payments", "failure-time", "preload")}
 # The options that can change the figures of a drill, which ``compare`` names, and all that its runs take.
 SHAPING_A_DRILL: Final = (
     {name: RUN[name] for name in ("cluster", "nodes", "latency", "zones", "round-trips", "client-zone", "api-version")}

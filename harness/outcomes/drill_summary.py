@@ -17,7 +17,7 @@ def figure_of(row: Row, column: str) -> Figure | None:
     """Return a figure of a row, by its key in ``COLUMNS``; None if it is unknown."""
     if row.state != "measured":
         return None
-    if down := _down_of(row, column):
+    if down := down_of(row, column):
         return Figure(down.seconds.least, down.seconds.most if down.state in ("none", "failover") else None)
     if column == "whole-again":
         return row.whole_again and Figure(row.whole_again.least, row.whole_again.most)
@@ -31,7 +31,8 @@ def figure_of(row: Row, column: str) -> Figure | None:
     return None if exact is None else Figure(exact, exact)
 
 
-def _down_of(row: Row, column: str) -> Down | None:
+def down_of(row: Row, column: str) -> Down | None:
+    """Return the outage behind ``down`` or ``reads-down``; None for other columns."""
     return {"down": row.down, "reads-down": row.reads_down}.get(column)
 
 
@@ -62,7 +63,7 @@ def summary_of(rows: Sequence[Row], column: str) -> Summary | None:
         most = choose([each.upper for each in figures])
         return Figure(choose([each.least for each in figures]), None if math.isinf(most) else most)
 
-    states = Counter(down.state for row in rows if row.state == "measured" and (down := _down_of(row, column)))
+    states = Counter(down.state for row in rows if row.state == "measured" and (down := down_of(row, column)))
     return Summary(len(figures), bounds(median), bounds(min), bounds(max), dict(states.items()))
 
 

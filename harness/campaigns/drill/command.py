@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 from collections.abc import Mapping, Sequence
 from contextlib import closing, nullcontext
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.campaigns.batch import announce_notes, run_trials, write_for_ci
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.plan import PlannedDrill, as_outcome
@@ -28,10 +30,6 @@ from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.live_runs import LiveRuns
 from quorumquake.reports.progress import LiveLine
 from quorumquake.reports.wording import tested_cluster
-
-_NOT_BEGUN: Final = RunOutcome(
-    ExitCode.UNKNOWN, "", "Unknown: a repeat did not begin", "An earlier repeat may have left the cluster unwell."
-)
 
 
 class _WatchedTrial(RunTrial):
@@ -68,14 +66,20 @@ def drill(typed: Mapping[str, Any], limits: Sequence[str], junit_file: Path | No
 
 
 def _announce(planned: PlannedDrill, plan: Plan) -> None:
-    spec = plan.spec
+    spec, rows = plan.spec, plan.schedule.drill
+    assert rows is not None
+    if kubernetes := facilities_of(plan.cluster).kubernetes:
+        say(kubernetes.whereabouts())
     repeats = f", {count(len(planned.specs), 'repeat')}" if len(planned.specs) > 1 else ""
-    say(f"drill{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}{repeats}")
+    minutes = "" if spec.simulated else f", about {math.ceil(len(planned.specs) * rows.expected_ns / SECOND / 60)} min"
+    say(f"drill{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}{repeats}{minutes}")
     for note in plan.notes:
         say(note)
     announce_notes([plan.cluster], [spec])
-    for text in planned.idle_limits():
-        say(f"warning: the limit {text!r} will be unknown, because --only leaves its failure out")
+    possible = [row.name for row in rows.rows if not row.why_not]
+    for limit in planned.limits:
+        if limit.failure and limit.failure not in possible:
+            say(f"warning: the limit {limit.text!r} will be unknown, because {limit.failure} does not run")
 
 
 def _simulate(planned: PlannedDrill) -> dict[str, RunOutcome]:
@@ -96,7 +100,7 @@ def _run_in_turn(planned: PlannedDrill) -> dict[str, RunOutcome]:
             say(f"repeat {number} of {len(outcomes)} took {length(round(outcome.took_s * SECOND))}: {outcome.verdict}")
             if not spec.cluster_choice.new_servers and not _is_left_sound(outcome):
                 say("no further repeat begins, because this one may have left the cluster unwell")
-                return outcomes | dict.fromkeys(list(outcomes)[number:], _NOT_BEGUN)
+                return dict(list(outcomes.items())[:number])
             has_data = has_data or bool(outcome.folder and RunFolder(Path(outcome.folder)).data.is_dir())
             planned.conclude(outcomes)
     return outcomes

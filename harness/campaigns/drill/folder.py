@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,9 +19,10 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.command_options import SHAPING_A_DRILL
 from quorumquake.harness.config.given_options import read_settings
 from quorumquake.harness.config.options import SERVERS, RunSpec
-from quorumquake.harness.core.drill_record import DRILL, Baseline, Begin
+from quorumquake.harness.core.drill_record import DRILL, Baseline, Begin, Entry
 from quorumquake.harness.core.drill_table import FAILURES, table_of
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_if_sound, read_json
 from quorumquake.harness.outcomes.drill import DRILL_PAGE, DRILL_RESULT, DrillResult, Repeat
 from quorumquake.harness.outcomes.drill_summary import summarise
@@ -119,12 +121,18 @@ def _amounts(server: str, table: dict[str, Any]) -> dict[str, str]:
     }
 
 
+def _entries(run: RunFolder) -> Iterator[Entry]:
+    """Yield what can be read of a run's record. A run that failed early has none, and its verdict says so."""
+    with contextlib.suppress(UnusableRecord):
+        yield from DRILL.read(run)
+
+
 def _recorded_facts(run: RunFolder) -> dict[str, str]:
-    return next((entry.facts for entry in DRILL.read(run) if isinstance(entry, Baseline)), {})
+    return next((entry.facts for entry in _entries(run) if isinstance(entry, Baseline)), {})
 
 
 def _recorded_settings(runs: Sequence[RunFolder]) -> dict[str, str]:
-    return next((entry.settings for run in runs for entry in DRILL.read(run) if isinstance(entry, Begin)), {})
+    return next((entry.settings for run in runs for entry in _entries(run) if isinstance(entry, Begin)), {})
 
 
 def is_drill(path: Path) -> bool:

@@ -12,7 +12,6 @@ from quorumquake.harness.config.command_options import DRILL, LOAD_OF_DRILL
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import RUN, SERVERS
 from quorumquake.harness.core.errors import UsageError, require_names
-from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.nemesis.registry import ALL
 
@@ -74,9 +73,4 @@ def _read_limits(texts: Any) -> list[DrillLimit]:
 
 def conclude_drills(drills: Sequence[PlannedDrill], outcomes: Mapping[str, RunOutcome]) -> dict[str, RunOutcome]:
     """Judge each drill by its runs among the outcomes of a gate. Return an entry with each table, by its name."""
-    tables: dict[str, RunOutcome] = {}
-    for drill in drills:
-        done = len(drill.specs.keys() & outcomes.keys())
-        notes = [f"The gate ended after {count(done, 'repeat')} of {len(drill.specs)}."] * (done < len(drill.specs))
-        tables[drill.name] = as_outcome(drill.conclude(outcomes, notes))
-    return tables
+    return {drill.name: as_outcome(drill.conclude(outcomes)) for drill in drills}

@@ -11,7 +11,7 @@ from quorumquake.harness.core.drill_table import FAILURES, Row
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.outcomes.drill import COLUMNS, FailureSummary, Figure, LimitOutcome, Repeat
-from quorumquake.harness.outcomes.drill_summary import figure_of, figure_words, rows_of
+from quorumquake.harness.outcomes.drill_summary import amount_words, down_of, figure_of, figure_words, rows_of
 
 _Verdict = Literal["holds", "broken", "unknown"]
 
@@ -89,7 +89,11 @@ class DrillLimit(NamedTuple):
     def _judge_row(self, row: Row) -> _Judged:
         if row.state != "measured":
             return _Judged("unknown", f"{row.failure} was not measured: {row.why}")
-        return self._judge_figure(row.failure, figure_of(row, self.column))
+        judged = self._judge_figure(row.failure, figure_of(row, self.column))
+        if judged.verdict == "holds" and (down := down_of(row, self.column)) and not self._allows(down.unseen):
+            unseen = amount_words(down.unseen, "seconds")
+            return _Judged("unknown", f"in {row.failure}, an outage of {unseen} could have gone unseen")
+        return judged
 
     def _judge_total(self, repeat: Repeat) -> _Judged:
         lost = repeat.table and repeat.table.lost

@@ -8,26 +8,23 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
+from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.drill.folder import named_in, repeat_of, result_of, settings_in_files
+from quorumquake.harness.campaigns.drill.folder import repeat_of, result_of, settings_in_files
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
-from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.drill_table import FAILURES
-from quorumquake.harness.core.errors import ExitCode, UsageError, require_names
+from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, worst_code
+from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, make_latest_beside
 from quorumquake.harness.outcomes.drill import DRILL_RESULT, DrillResult
 from quorumquake.harness.outcomes.trial import RunOutcome
-from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.plan import spec_of
-from quorumquake.nemesis.registry import ALL, why_unavailable
+from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.drill.page import write_drill_page
 
 WORKLOAD: Final = "payments"
-_NEED_DISKS: Final = frozenset({ALL, "slow-syncs", "disk-full", "disk-hangs", "pd-disk-hangs"})
-_OF_DISKS: Final = "disk-stall"  # a nemesis that works wherever nodes can have disks
 
 
 class PlannedDrill:
@@ -53,8 +50,6 @@ class PlannedDrill:
         require_names("failure", failures, [*FAILURES, ALL])
         of_runs = {name: value for name, value in options.items() if name in OF_DRILLS_RUNS} | {"drill": failures}
         seed = of_runs.setdefault("seed", secrets.randbits(32))
-        if _can_add_disks(spec_of(WORKLOAD, of_runs, {})):
-            of_runs["disks"] = True
         self.name = ", ".join(filter(None, ("drill", release)))
         self.limits = limits
         self.specs = {
@@ -65,38 +60,30 @@ class PlannedDrill:
         self._of_files = settings_in_files(self.first)
         self._folder = Path()
 
-    def idle_limits(self) -> list[str]:
-        """Return the limits on failures that the user has not chosen. They will be unknown."""
-        named = named_in(self.first)
-        is_open = ALL in (self.first.drill or ())
-        return [each.text for each in self.limits if each.failure and each.failure not in named and not is_open]
-
     def open_folder(self) -> Path:
         """Create the folder of the drill, and let the runs record into it."""
         self._folder = RunFolder.create(Path(self.first.out), "drill", f"seed{self.first.seed}").path
         self.specs = {name: dataclasses.replace(spec, out=str(self._folder)) for name, spec in self.specs.items()}
         return self._folder
 
-    def conclude(self, outcomes: Mapping[str, RunOutcome], notes: Sequence[str] = ()) -> DrillResult:
+    def conclude(self, outcomes: Mapping[str, RunOutcome]) -> DrillResult:
         """Judge the repeats that are among these outcomes, and write ``drill.json`` and the page."""
         ended = [(spec.seed, outcomes[name]) for name, spec in self.specs.items() if name in outcomes]
-        repeats = [repeat_of(seed, outcome, self._folder) for seed, outcome in ended]
+        begun = [(seed, each) for seed, each in ended if each.folder or each.code != ExitCode.INTERRUPTED]
+        repeats = [repeat_of(seed, outcome, self._folder) for seed, outcome in begun or ended[:1]]
         result = result_of(self.first, repeats, self._folder / REPORT, self.limits, self._of_files)
-        result = msgspec.structs.replace(result, notes=list(notes))
+        done = f"{len(begun)} of {count(len(self.specs), 'repeat')}"
+        if len(begun) < len(ended) and worst_code([result.code, ExitCode.INTERRUPTED]) == ExitCode.INTERRUPTED:
+            result = replace(result, code=ExitCode.INTERRUPTED, headline=f"The drill was interrupted; {done} began")
+        elif len(begun) < len(self.specs):
+            result = replace(result, notes=[f"Only {done} began."])
 
         def write() -> None:
             RunFolder.write_json(self._folder / DRILL_RESULT, result)
             make_latest_beside(self._folder)
             write_drill_page(result, Path(result.page))
 
-        return msgspec.structs.replace(result, code=try_writing(write, result.code))
-
-
-def _can_add_disks(spec: RunSpec) -> bool:
-    """Return whether a failure needs disks, and the nodes of this new cluster can get them."""
-    if spec.docker is None or _NEED_DISKS.isdisjoint(spec.drill or ()):
-        return False
-    return not why_unavailable(_OF_DISKS, *offer_of(spec, prepared_for=(_OF_DISKS,)))
+        return replace(result, code=try_writing(write, result.code))
 
 
 def as_outcome(result: DrillResult) -> RunOutcome:

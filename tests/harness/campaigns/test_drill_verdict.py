@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.plan import as_outcome
+from quorumquake.harness.core.drill_table import Down, Seconds
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.outcomes.drill import Figure
 from quorumquake.reports.ci_output import junit
@@ -27,6 +28,7 @@ CODES = {"holds": ExitCode.VALID, "broken": ExitCode.ANOMALY, "unknown": ExitCod
         ("down < 1h", [row(state="never")], "unknown"),
         ("down < 5s", [row(state="until-repair")], "broken"),
         ("reads-down < 1s", [row()], "holds"),
+        ("reads-down < 5s", [row(reads_down=Down("failover", Seconds(1, 2), unseen=9))], "unknown"),
         ("reads-down < 100ms", [row()], "unknown"),
         ("failed <= 7%", [row()], "holds"),
         ("failed < 7%", [row()], "broken"),
