@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -17,6 +16,7 @@ from quorumquake.workloads.parts.base import MainOperations, TxnWorkload
 
 LATEST_START_NS: Final = 250 * MILLISECOND  # after its planned start; an operation that cannot begin by then is dropped
 WRITES_PER_READ: Final = 2
+_WORKS, _HAS_FAILED, _NEW = range(3)  # clients, in the order in which they get operations
 
 Draw = Callable[[int, Stream, dict[str, Any]], dict[str, Any]]
 """Makes the value of an operation from its number in its series, random numbers, and its modes."""
@@ -47,9 +47,9 @@ class _Series:
 class FixedRate(MainOperations):
     """Writes named ``f`` at ``rate`` a second, and fewer reads. Each third client reads, and the others write.
 
-    Each client has a cache of regions, and an idle one does not learn of a failover. So an operation goes to the client
-    that has succeeded last, else to the one that has failed last, and only then to a new one. A healthy cluster thus
-    has a few busy clients, and the others never connect.
+    Each client has a cache of regions, and an idle one does not learn of a failover. So an operation goes to the first
+    client whose last one has succeeded, else to the one that has failed longest ago, and only then to a new one. A
+    healthy cluster thus has a few busy clients, and one that works takes over from all that do not.
     """
 
     def __init__(self, workload: TxnWorkload, rate: float, f: str, write: Draw, read: Draw) -> None:
@@ -57,8 +57,7 @@ class FixedRate(MainOperations):
         interval_ns = round(SECOND / rate)
         self._series = (_Series(f, write, interval_ns), _Series(READ, read, WRITES_PER_READ * interval_ns))
         self._thread_of: dict[int | str, int] = {}  # by process, of open operations
-        self._ranks: dict[int, tuple[bool, int]] = {}  # by thread: whether its last operation succeeded, and when
-        self._completions = itertools.count(1)
+        self._ranks: dict[int, tuple[int, int]] = {}  # by thread; the lowest is next
 
     def next(self, ctx: Context) -> Op | Pending:
         """Return the oldest operation that is due and has a free client, or else a hint when the next one is due."""
@@ -68,7 +67,7 @@ class FixedRate(MainOperations):
             if series.due > ctx.time:
                 return later(ctx, series.due)
             if free := _free_clients(ctx, read=series.f == READ):
-                return self._begin(ctx, series, max(free, key=lambda thread: self._ranks.get(thread, (False, 0))))
+                return self._begin(ctx, series, min(free, key=lambda each: self._ranks.get(each, (_NEW, each))))
         return PENDING
 
     def _begin(self, ctx: Context, series: _Series, thread: int) -> Op:
@@ -83,7 +82,8 @@ class FixedRate(MainOperations):
         """Note how the last operation of each client has ended."""
         super().update(op)
         if op.type != INVOKE and op.process in self._thread_of:
-            self._ranks[self._thread_of.pop(op.process)] = (op.type == OK, next(self._completions))
+            thread = self._thread_of.pop(op.process)
+            self._ranks[thread] = (_WORKS, thread) if op.type == OK else (_HAS_FAILED, op.time)
 
 
 def _free_clients(ctx: Context, *, read: bool) -> Sequence[int]:

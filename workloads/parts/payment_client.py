@@ -10,12 +10,14 @@ from typing import Any, Final
 from quorumquake.cluster.api import Snapshot, Store, Txn
 from quorumquake.cluster.api.errors import Unavailable
 from quorumquake.cluster.api.store import has_deadlines
-from quorumquake.harness.core.op import DUE
+from quorumquake.harness.core.op import DUE, Op
 from quorumquake.workloads.parts.bank_client import BankClient
 from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec
 from quorumquake.workloads.parts.client import TxnClient
 
 GRACE_S: Final = 1  # after the deadline, for a client library to say whether a commit may have happened
+IDLE_S: Final = 10.0  # then a client of the reserve disconnects, because client-go polls PD and the stores
+CONNECTED: Final = 15  # the first clients stay connected, so that a slow cluster does not pay for new connections
 SCAN_KEYS: Final = 500  # even with the longest padding, they fit into one reply of a driver
 PAGE_SCANS: Final = 10  # in one page of the audit, which is one operation
 
@@ -30,6 +32,25 @@ class PaymentClient(BankClient):
     def __init__(self, store: Store, layout: AccountKeys, codec: RecordCodec, deadline_s: int) -> None:
         super().__init__(store, layout, codec)
         self._deadline_s = deadline_s
+        self._idle: asyncio.TimerHandle | None = None
+
+    async def invoke(self, op: Op) -> Op:
+        """Carry out an operation. A client of the reserve disconnects if no further one follows soon."""
+        self._stop_idling()
+        try:
+            return await super().invoke(op)
+        finally:
+            if (disconnect := getattr(self.store, "disconnect", None)) and int(op.process) >= CONNECTED:
+                self._idle = asyncio.get_running_loop().call_later(IDLE_S, disconnect)
+
+    async def close(self) -> None:
+        """Close the connection."""
+        self._stop_idling()
+        await super().close()
+
+    def _stop_idling(self) -> None:
+        if self._idle is not None:
+            self._idle.cancel()
 
     async def _perform(self, _: TxnClient, f: str, value: Any) -> None:
         if DUE not in value:

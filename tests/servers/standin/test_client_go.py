@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 from collections import Counter
+from pathlib import Path
 from typing import Any, cast
 
 import pytest
@@ -25,8 +26,13 @@ from quorumquake.cluster.api.errors import (
 )
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.tikv.clients.client_go.store import GoStore
+from quorumquake.cluster.tikv.clients.driver.protocol import CALL_TIMEOUT_S
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.system.aio import until_true
+from quorumquake.workloads.parts import payment_client
+from quorumquake.workloads.parts.registry import make_workload
 from tests.servers.standin.test_tikv_client import (
     read_when_it_works,
     write,
@@ -207,6 +213,49 @@ def test_a_lost_response_to_a_commit_is_undetermined(standin):
             standin.stores[0].signal(signal.SIGCONT)
 
     standin.in_client(work, client="client-go")
+
+
+def test_a_commit_that_waits_for_its_prewrite_fails_for_certain_at_the_deadline(standin):
+    async def work(cluster: ExternalCluster):
+        store = cast("GoStore", cluster.store("a"))
+        await write(store, "optimistic", hurried=b"0")
+        txn = await store.begin("optimistic")
+        await txn.put(b"hurried", b"1")
+        assert await txn.get(b"other") is None
+        standin.stores[0].signal(signal.SIGSTOP)
+        store.give_up_after(0.3)
+        try:
+            with pytest.raises(UnavailableBeforeCommit):
+                await asyncio.wait_for(txn.commit(), CALL_TIMEOUT_S - 1)
+        finally:
+            standin.stores[0].signal(signal.SIGCONT)
+        store.give_up_after(None)
+        return await read_when_it_works(store, [b"hurried"])
+
+    assert standin.in_client(work, client="client-go") == {b"hurried": b"0"}
+
+
+def test_an_idle_client_of_payments_closes_its_sockets_and_connects_again(standin):
+    async def work(cluster: ExternalCluster):
+        payment_client.IDLE_S = 0.05  # only in this process
+        store = cluster.store("a")
+        client = make_workload("payments", {"accounts": 2, "regions": 1, "deadline": 8}, "idle").client(store)
+        read = Op(0, 0, payment_client.CONNECTED, INVOKE, "read", {"accounts": [0], "due": 0})
+
+        def has_sockets() -> bool:
+            files = Path(f"/proc/{go_process(store).pid}/fd").iterdir()
+            return any("socket:" in os.path.realpath(each) for each in files)
+
+        seen = []
+        for _ in range(2):
+            seen += [
+                (await client.invoke(read)).type,
+                has_sockets(),
+                await until_true(lambda: not has_sockets(), 9, 0.05),
+            ]
+        return seen
+
+    assert standin.in_client(work, client="client-go") == [OK, True, True] * 2
 
 
 def test_when_client_go_dies_only_a_commit_is_undetermined(standin):

@@ -17,7 +17,7 @@ from quorumquake.cluster.tikv.clients.client_go.feed import GoSubscription
 from quorumquake.cluster.tikv.clients.client_go.protocol import GoReply, GoRequest
 from quorumquake.cluster.tikv.clients.client_go.safe_replica import GoReplicaSnapshot, SafeReplica
 from quorumquake.cluster.tikv.clients.driver.process import DriverEnded
-from quorumquake.cluster.tikv.clients.driver.protocol import BEGIN, CALL_TIMEOUT_S, Request
+from quorumquake.cluster.tikv.clients.driver.protocol import BEGIN, CALL_TIMEOUT_S, CLOSE, ROLLBACK_TIMEOUT_S, Request
 from quorumquake.cluster.tikv.clients.driver.store import DriverRawStore, DriverStore, DriverStores
 from quorumquake.cluster.tikv.clients.driver.transactions import DriverSnapshot
 from quorumquake.harness.core.settling import SweptLock
@@ -85,6 +85,14 @@ class GoStore(DriverStore):
     def ask(self, op: str, **fields: Any) -> Awaitable[GoReply]:
         """Send a request that belongs to no transaction and may have the fields of ``GoRequest``; return its reply."""
         return cast("Awaitable[GoReply]", super().ask(op, kind=GoRequest, **fields))
+
+    def disconnect(self) -> None:
+        """Close the connections and forget the regions. The next request connects again."""
+        if self._used is not None and not self._used.has_ended and not self.active:
+            request = self.request(CLOSE, timeout_s=ROLLBACK_TIMEOUT_S)
+            request.id = 0  # no reply
+            self._used.send(request)
+            self.number = next(self.stores.numbers)
 
     async def snapshot(
         self, ts: int, read_from: ReadFrom = "leader", *, replica: SafeReplica | None = None
