@@ -123,7 +123,7 @@ OF_WORKLOADS: Final[Mapping[str, Profile]] = {
     "ingest": Profile(Cost(500, 58), 8, 0.15),
     "ledger": Profile(Cost(500, 26), 12, 0.118),
     "levels": Profile(Cost(500, 52), 16),
-    "payments": Profile(OF_KINDS["bank"], 52),
+    "payments": Profile(OF_KINDS["bank"], 38),
     "raw": Profile(Cost(2500, 0), 8),
     "recovery": Profile(Cost(500, 50), 17),
     "register": Profile(Cost(500, 45), 17),

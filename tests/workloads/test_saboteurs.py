@@ -43,6 +43,7 @@ OPTIONS = {
         "mapping": "examples/payments/payments.toml",
     },
     "levels": {"staleness": "200ms"},
+    "payments": {"workload_options": {"accounts": 200, "regions": 4}},
     "ingest": {"workload_options": {"rows": 4}},
     "recovery": {"nemesis": "pd", "time_limit": 6, "rate": 20, "workload_options": {"max_recovery": 10}},
 }

@@ -19,6 +19,7 @@ DIGESTS = {
     "ingest": "040717965f4c154e",
     "ledger": "ce5634d027206ccd",
     "levels": "0445169b094c37f2",
+    "payments": "31bce7d6e54b0b22",
     "recovery": "6e3e9413c6946c3d",
     "register": "11995322feb6482f",
     "replicas": "ae101d372e332905",
@@ -34,7 +35,7 @@ SERVICE = {"target": "asgi:examples.payments.app:app", "mapping": "examples/paym
 
 
 SIMULATED = sorted(WORKLOADS.keys() - {"placement", "raw", "storm", "weak-reads"})
-SLOW = {"escrow", "http", "ingest", "ledger", "recovery"}
+SLOW = {"escrow", "http", "ingest", "ledger", "payments", "recovery"}
 
 
 @pytest.mark.parametrize(
