@@ -218,7 +218,9 @@ def _by_thread(history: HistoryLike, threads: int) -> list[tuple[int, Longs, Lon
     all count as one: most of them wait in reserve, and would seem to recover only when they are next needed.
     """
     invoked, completed, outcome = calls_of(history)
-    if len(invoked) and isinstance(first := history.op(int(invoked[0])).value, dict) and DUE in first:
+    # The outline of a long run has no values, and no fixed rate either.
+    first = history.op(int(invoked[0])).value if len(invoked) and isinstance(history, History) else None
+    if isinstance(first, dict) and DUE in first:
         threads = 1
     succeeded = np.where(outcome == OK_CODE, history.time[completed], _NEVER)
     thread = history.process[invoked] % threads if threads > 0 else history.process[invoked]
