@@ -26,6 +26,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
 
+_MOST_DUE: Final = 1_000_000  # payments that never began; each one takes memory
 _CONTEXT_NS: Final = 30 * SECOND  # before a fault; these operations show how fast each region was
 
 
@@ -51,6 +52,8 @@ class DrillChecker:
         record = DrillRecord(self._entries)
         if record.begin is None:
             return Verdict(self.name, "unknown", note=record.damage or f"{DRILL.name} ends before the drill began")
+        if record.begin.payments * history.time[-1] / SECOND > _MOST_DUE + 100 * history.n:
+            return Verdict(self.name, "unknown", note=f"the rate in {DRILL.name} does not fit the history")
         table = _Drill(record, record.begin, history, self._workload).table()
         unknown = [row for row in table.rows if row.state == "unknown"]
         note = record.damage

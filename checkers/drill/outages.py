@@ -8,7 +8,7 @@ An outage of a region is a time without a success there, whose witnesses span at
 
 - it has fewer than ``FEWEST`` witnesses while other regions serve, as when a lock blocks one account;
 - a longer outage of another region explains the witnesses, because a transfer touches two regions;
-- all witnesses succeeded, and the payments before or after it took about as long: the region is slow.
+- its witnesses succeeded, and in one of their regions all payments before or after it took about as long: that is slow.
 
 It lasts until ``FEWEST`` payments in a row have succeeded, and ends with the first of them.
 """
@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.drill.attempts import NEVER, Attempts
-from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.drill_record import Regions
 from quorumquake.harness.core.time import SECOND
 
@@ -117,13 +117,15 @@ def regions_of(attempts: Attempts, looks: Sequence[Regions], begin: int, end: in
     """
     starts = [-NEVER, *(each.since for each in looks[1:])]
     ends = [*(each.time for each in looks[1:]), NEVER]
-    maps: list[tuple[Longs, int, int]] = []
+    maps: list[tuple[Longs, int, int]] = []  # the region of each account, and when that can have been so
     for look, first, last in zip(looks, starts, ends, strict=True):
         if last >= begin and first <= end:
             region_of = np.array(look.of_accounts, np.int64)
-            is_same = bool(maps) and np.array_equal(maps[-1][0], region_of)
-            maps.append((region_of, maps.pop()[1] if is_same else first if maps else -NEVER, last))
-    maps[-1] = (*maps[-1][:2], NEVER)
+            if maps and np.array_equal(maps[-1][0], region_of):
+                maps[-1] = (region_of, maps[-1][1], last)
+            else:
+                maps.append((region_of, first if maps else -NEVER, last))
+    maps[-1] = (maps[-1][0], maps[-1][1], NEVER)
     _, examples = np.unique(np.array([region_of for region_of, _, _ in maps]), axis=1, return_index=True)
     views = [
         (region_of, region_of[attempts.accounts], ((attempts.start > last) | (attempts.end < first))[:, None])
@@ -163,10 +165,16 @@ class _Silence(NamedTuple):
         before, after = np.searchsorted(all_ends, (onset + SHORTEST // 2, onset + self.tried_for())).tolist()
         return len(self.witnesses) >= FEWEST or before == after
 
-    def is_slowness(self) -> bool:
-        region, length = self.region, self.tried_for()
-        usual = max(region.fastest_before(self.begin, length), region.fastest_after(self.end, length))
-        return bool(region.is_ok[self.witnesses].all()) and length <= _SLOW * usual
+    def without_slow(self, regions: Sequence[Region]) -> _Silence:
+        """Remove the witnesses that succeeded and touched a region in which all payments took about as long."""
+        length = self.tried_for()
+        slow = [
+            each.own
+            for each in regions
+            if length <= _SLOW * max(each.fastest_before(self.begin, length), each.fastest_after(self.end, length))
+        ]
+        is_slow = self.region.is_ok[self.witnesses] & _is_among(self.region.own[self.witnesses], slow)
+        return self._replace(witnesses=self.witnesses[~is_slow])
 
     def outage(self) -> Outage:
         region = self.region
@@ -192,9 +200,9 @@ def find_outages(regions: Sequence[Region], begin: int, end: int, patience: int)
     kept.sort(key=lambda each: each.begin)
     found: list[Outage] = []
     for region in regions:
-        own = _without_slowness([each for each in kept if each.region is region])
+        own = _without_slowness([each for each in kept if each.region is region], regions, all_ends)
         others = [each.region.own[each.witnesses] for each in kept if each.region is not region]
-        is_failure = region.is_unserved & (region.start < end) & ~np.isin(region.own, np.concatenate([[], *others]))
+        is_failure = region.is_unserved & (region.start < end) & ~_is_among(region.own, others)
         found += _until_steady(region, [each.outage() for each in own], region.start[is_failure])
     return sorted(found)
 
@@ -221,15 +229,18 @@ def _unexplained(silence: _Silence, longer: Sequence[_Silence]) -> _Silence:
         and each.end > silence.begin
         and region.served_after(each.onset() + each.patience) + SHORTEST <= each.end
     ]
-    is_explained = np.isin(region.own[silence.witnesses], np.concatenate([[], *explained]))
-    return silence._replace(witnesses=silence.witnesses[~is_explained])
+    return silence._replace(witnesses=silence.witnesses[~_is_among(region.own[silence.witnesses], explained)])
 
 
-def _without_slowness(silences: Sequence[_Silence]) -> list[_Silence]:
+def _is_among(attempts: Longs, groups: Sequence[Longs]) -> Mask:
+    return np.isin(attempts, np.concatenate([attempts[:0], *groups]))
+
+
+def _without_slowness(silences: Sequence[_Silence], regions: Sequence[Region], all_ends: Longs) -> list[_Silence]:
     """Remove the silences of a region that are only slowness. If an outage follows at once, that made them seem so."""
     kept: list[_Silence] = []
     for silence in reversed(silences):
-        if (kept and kept[-1].begin - silence.end < SHORTEST) or not silence.is_slowness():
+        if (kept and kept[-1].begin - silence.end < SHORTEST) or silence.without_slow(regions).is_outage(all_ends):
             kept.append(silence)
     return kept[::-1]
 

@@ -59,11 +59,11 @@ class Load:
 
     def curve(self, start: int, end: int, outages: Sequence[Outage]) -> list[Second]:
         """Return each whole second from just before a fault's ``start`` to ``end``. An outage is of one region."""
-        shown = Load(self._due_in(start - _CURVE_BEFORE_S * SECOND, end), SECOND / self._interval)
+        shown = self._due_in(start - _CURVE_BEFORE_S * SECOND, end)
         points = []
         for at in range(-_CURVE_BEFORE_S, min((end - start) // SECOND, _CURVE_S)):
             begin = start + at * SECOND
-            begun = shown._due_in(begin, begin + SECOND)
+            begun = shown.where((shown.due >= begin) & (shown.due < begin + SECOND))
             took = (begun.end - begun.due)[begun.is_ok]
             due = max(len(self._planned(begin, begin + SECOND)), len(begun.due))
             down = {each.regions for each in outages if max(each.onset, start) < begin + SECOND and each.last >= begin}

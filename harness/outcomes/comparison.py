@@ -37,7 +37,7 @@ _LABELS: Final = {  # of the measures, in this order; the recoveries follow
     "p95": "latency p95",
     "p99": "latency p99",
     THROUGHPUT: THROUGHPUT,
-    "unavailable": "longest outage",
+    "unavailable": "time without success",
 }
 
 
