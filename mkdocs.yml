@@ -93,6 +93,7 @@ nav:
       - reference/glossary.md
       - reference/options.md
       - reference/workloads.md
+      - reference/payments.md
       - reference/anomalies.md
       - reference/faults.md
       - reference/disks.md
