@@ -40,7 +40,9 @@ LONGEST_DEADLINE_S: Final = 8  # no client library waits longer for one call
 MOST_ACCOUNTS: Final = 100_000  # the set-up must write them within its time limit
 READBACK_CLIENTS: Final = 10
 
-AUDIT_PATIENCE_NS: Final = 60 * SECOND  # for each page
+# The audit gives up a page after so long and so many attempts. No lock expires while PD's timestamps stand still.
+AUDIT_PATIENCE_NS: Final = 60 * SECOND
+AUDIT_ATTEMPTS: Final = 30
 AUDIT_STARTS: Final = 3
 RETRY_NS: Final = 500 * MILLISECOND
 
@@ -194,7 +196,7 @@ class AuditPages:
         self._page: dict[str, Any] | None = {"start": ""}  # the next one; None: the audit is over
         self._starts = 1
         self._open: int | str | None = None  # the process that reads a page
-        self._failing_since: int | None = None
+        self._failures: list[int] = []  # the times of those in a row
         self._not_before = 0
 
     def next(self, ctx: Context) -> NextOp:
@@ -205,7 +207,7 @@ class AuditPages:
             return PENDING
         if ctx.time < self._not_before:
             return later(ctx, self._not_before)
-        self._open = ctx.processes[ctx.free[-1 if self._failing_since is None else 0]]
+        self._open = ctx.processes[ctx.free[0 if self._failures else -1]]
         value = {"id": next(self._ids), "via": "scan", "accounts": [], "final": True, **self._page}
         return Op(-1, ctx.time, self._open, INVOKE, READ, value)
 
@@ -215,13 +217,14 @@ class AuditPages:
             return
         self._open = None
         if op.type == OK:
-            self._failing_since = None
+            self._failures = []
             self._page = None if op.value["next"] is None else {"start": op.value["next"], "ts": op.value["ts"]}
             return
-        self._failing_since = op.time if self._failing_since is None else self._failing_since
+        self._failures.append(op.time)
         self._not_before = op.time + RETRY_NS
         if op.error_word in (TooOld.word, BelowSafePoint.word):  # garbage collection has passed the timestamp
             self._starts += 1
             self._page = {"start": ""}
-        if self._starts > AUDIT_STARTS or op.time - self._failing_since >= AUDIT_PATIENCE_NS:
+        is_hopeless = len(self._failures) >= AUDIT_ATTEMPTS and op.time - self._failures[0] >= AUDIT_PATIENCE_NS
+        if is_hopeless or self._starts > AUDIT_STARTS:
             self._page = None

@@ -243,6 +243,18 @@ def test_the_audit_repeats_a_page_at_its_timestamp_or_begins_again_or_is_unknown
     assert (results.valid, audit.is_complete, len(audit.found), len(audit.lost)) == (*expected, 0)
 
 
+def test_slow_scans_make_shorter_pages_and_the_audit_still_ends(monkeypatch):
+    right = SimSnapshot.scan
+
+    async def scan(snapshot, *where):
+        await asyncio.sleep(2)
+        return await right(snapshot, *where)
+
+    monkeypatch.setattr(SimSnapshot, "scan", scan)
+    monkeypatch.setattr(payment_client, "SCAN_KEYS", 30)
+    assert run(planned(time_limit=2))[0].valid is True
+
+
 # The options.
 
 

@@ -20,6 +20,7 @@ IDLE_S: Final = 10.0  # then a client of the reserve disconnects, because client
 CONNECTED: Final = 15  # the first clients stay connected, so that a slow cluster does not pay for new connections
 SCAN_KEYS: Final = 500  # even with the longest padding, they fit into one reply of a driver
 PAGE_SCANS: Final = 10  # in one page of the audit, which is one operation
+PAGE_S: Final = 1.5  # then a page begins no further scan, so that it ends within the time limit of an operation
 
 # Evidence follows its account in the order of keys, so it lies in the same region. Its value repeats the id.
 _EVIDENCE_KEY: Final = re.compile(rb"(\d{8})/([1-9]\d{0,17})")
@@ -113,12 +114,16 @@ class PaymentClient(BankClient):
     async def _scan_page(self, snapshot: Snapshot, start: bytes) -> tuple[list[tuple[bytes, bytes]], bytes]:
         """Return the keys and values of a page, and the first key that it does not cover."""
         pairs: list[tuple[bytes, bytes]] = []
+        now = asyncio.get_running_loop().time
+        until = now() + PAGE_S
         for _ in range(PAGE_SCANS):
             found = await snapshot.scan(start, self._layout.end, SCAN_KEYS)
             pairs += found
             if len(found) < SCAN_KEYS:
                 return pairs, self._layout.end
             start = found[-1][0] + b"\0"
+            if now() >= until:
+                break
         return pairs, start
 
 
