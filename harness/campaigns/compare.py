@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.checkers.anomalies import failing_option
 from quorumquake.checkers.run.upgrade_steps import UpgradeStep
 from quorumquake.harness.campaigns.compare_lockstep import read_lockstep
 from quorumquake.harness.campaigns.output_files import try_writing
@@ -238,7 +237,6 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
         measures=measures,
         history_sha256=results.history_sha256,
         known=[f"{each.label} ({each.anomaly})" for each in results.known if each.covers],
-        peaks=results.leaks.peaks if results.leaks else {},
-        leaks=sorted({each.name for each in results.only_reported() if failing_option(each.name) == "leaks"}),
+        peaks=results.peaks(),
         reported=sorted(set(map(title_of, results.only_reported()))),
     )

@@ -258,6 +258,10 @@ class Results(msgspec.Struct):
             copy.advisory = [replace(each, found=labelled(each.found)) for each in self.advisory]
         return copy
 
+    def peaks(self) -> dict[str, int]:
+        """Return the most that any store used, by the names in ``usage.MEASURES``; empty if that was not measured."""
+        return self.leaks.peaks if self.leaks else {}
+
     def assumptions(self) -> list[str]:
         """Return what a valid verdict rests on, or leaves unchecked, as phrases. Other verdicts have none."""
         of_reader = self.reading.needed if self.reading else []

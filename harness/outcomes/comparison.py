@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.release_bugs import KnownBug
 from quorumquake.harness.core.text import count, listed
@@ -67,8 +68,9 @@ class ComparedRun(msgspec.Struct):
     reported: list[str] = []
 
     def __post_init__(self) -> None:
-        """Complete the comparison of an earlier release."""
+        """Derive each of the two lists from the other."""
         self.reported = self.reported or self.leaks
+        self.leaks = [title for title in self.reported if failing_option(title) == "leaks"]
 
 
 class Side(msgspec.Struct):
