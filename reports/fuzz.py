@@ -24,7 +24,8 @@ from quorumquake.harness.core.steps import (
 from quorumquake.harness.core.text import count, length, listed, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.outcomes.known import entries_of
 from quorumquake.harness.outcomes.listed import list_order, new_first
 from quorumquake.harness.outcomes.trial import RunOutcome

@@ -14,7 +14,8 @@ from quorumquake.harness.core.facts import NO_FACTS
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.outcomes.crash import Crash
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.outcomes.listed import ListedFinding
 
 BOTH: Final = "A and B"

@@ -14,7 +14,8 @@ from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import CERTIFICATES, RUN
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Anomaly, Results
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.reports.bug_report.facts import Servers, expectation, named_lines, setting_lines, title_start
 from quorumquake.reports.bug_report.known_bugs import known_sentences
 from quorumquake.reports.bug_report.markdown import IssueFacts

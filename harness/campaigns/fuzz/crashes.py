@@ -21,7 +21,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.crash import Crash
-from quorumquake.harness.outcomes.fuzz import FuzzFinding
+from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 
 SHRINK_S: Final = 900.0  # enough for some 30 new clusters
 REPETITIONS: Final = 2

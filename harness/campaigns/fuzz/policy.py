@@ -11,7 +11,7 @@ from quorumquake.checkers.store.programs import CRASH, STUCK
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.crash import Crash, as_in_a_run
-from quorumquake.harness.outcomes.fuzz import FuzzFinding
+from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 
 ROUND_OVERTIME: Final = 0.5  # of a round's time limit, for shrinking what its last programs have found
 

@@ -21,7 +21,7 @@ from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.steps import ORDERS, SUBSCRIBE, Program, Trace
 from quorumquake.harness.core.text import count
-from quorumquake.harness.outcomes.fuzz import FuzzFinding
+from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 
 REPETITIONS: Final = 10  # runs of a finding's program, which show how reliably it fails
 _BATCH: Final = 100  # programs that are drawn at a time

@@ -47,7 +47,8 @@ from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
 from quorumquake.harness.outcomes.crash import Crash
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.outcomes.listed import ListedFinding
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest

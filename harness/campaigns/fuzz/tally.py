@@ -14,7 +14,8 @@ from quorumquake.harness.campaigns.fuzz.requests.standalone import source_of
 from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, Count, Tally, read_tally
 from quorumquake.harness.core.steps import Trace
 from quorumquake.harness.history.run_folder import REPORT, read_json, write_whole
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.outcomes.older_sentences import add_facts_of_fuzz, is_older
 from quorumquake.reports.fuzz import render_fuzz
 from quorumquake.reports.known import draft_entry
