@@ -74,5 +74,5 @@ def convert(source: str, target: str, typed: dict[str, Any]) -> ExitCode:
     for warning in history.warnings:
         say(warning)
     if history.assumed:
-        say(f"{history.name} was read with {', '.join(history.assumed)}")
+        say(f"how {history.name} was read: {'; '.join(history.assumed)}")
     return ExitCode.VALID

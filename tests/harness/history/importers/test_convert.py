@@ -15,7 +15,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import quorumquake
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.cli import invoke
+from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.convert import convert
 from quorumquake.harness.history.history import History
@@ -105,6 +106,14 @@ def test_the_command_converts_a_history(tmp_path):
     done = subprocess.run([*command, tmp_path / "a.edn", "a.csv"], capture_output=True, text=True, check=False)
     assert done.returncode == 2
     assert done.stderr.count("\n") == 1
+
+
+def test_the_command_lists_how_it_has_read_the_file(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("a.csv").write_text("process,operation,value,start,end,colour\n1,write,1,1,2,red\n2,read,1,3,4,blue\n")
+    assert invoke(["convert", "a.csv", "a.jsonl"]) == ExitCode.VALID
+    listed = " ".join(capsys.readouterr().err.split()).partition("a.csv was read: ")[2]
+    assert "without the column 'colour'" in listed.split("; ")
 
 
 @pytest.mark.long
