@@ -47,7 +47,7 @@ def modules_after(folder, *words, code=0, tree=ROOT):
         ("--seed 7 --nemesis none --time-limit 5", 0),
         ("--seed 7 --deep --change-feed --nemesis kill --time-limit 25", 0),
         ("--seed 7 --epoch-size 100 --nemesis pause --time-limit 15", 0),
-        ("--seed 1 --bug minority-leader", 1),
+        ("--seed 1 --bug minority-leader --time-limit 30", 1),
     ],
 )
 def test_a_run_with_its_check_and_report_imports_no_other_system(tmp_path, options, code):
@@ -84,7 +84,7 @@ def tree_without_them(tmp_path):
 
 def test_a_tree_without_other_systems_gives_the_same_history(tmp_path, tree_without_them):
     for out, tree in {"whole": ROOT, "reduced": tree_without_them}.items():
-        modules_after(tmp_path, "run", "bank", "--seed", "7", "--out", out, tree=tree)
+        modules_after(tmp_path, "run", "bank", "--seed", "7", "--time-limit", "10", "--out", out, tree=tree)
     whole, reduced = ((tmp_path / out / "latest/history.jsonl").read_bytes() for out in ("whole", "reduced"))
     assert whole == reduced
     modules_after(tmp_path, "check", "reduced/latest", tree=tree_without_them)
