@@ -16,7 +16,7 @@ UV := uv==0.13.15
 unexport PYTHONDONTWRITEBYTECODE # the tests start hundreds of processes, which start faster from bytecode
 MAKEFLAGS += --no-print-directory
 
-.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others test-beds test-real bench docs site pictures wheels lock clean
+.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others test-beds test-long-and-beds all-servers test-real bench docs site pictures wheels lock clean
 
 help:
 	@echo "make demo       set up, then test a simulated cluster under all faults"
@@ -24,6 +24,7 @@ help:
 	@echo "make types      the types of all files; make test checks only changed ones"
 	@echo "make test-long  the longer tests: many seeds, real servers, Docker, Go"
 	@echo "make test-beds  those that need a special bed; BED=NAME chooses one"
+	@echo "make test-long-and-beds  both at once, as in CI, which is faster"
 	@echo "make test-real  trials on PD and TiKV in Docker; VERSION=TAG chooses the release"
 	@echo "make scripts    lint and types of the report's scripts; part of test-long"
 	@echo "make docs       write the tables of the manual that come from the code"
@@ -115,6 +116,14 @@ beds-servers: $(READY)
 beds-pythons:
 	nice -n 5 tests/support/pythons.sh newest
 	PYTHON="$(PYTHON)" nice -n 5 tests/support/pythons.sh lowest
+
+# The beds mostly wait, and long-others only computes. So one pytest runs all tests with servers, beside the rest.
+# long-others is the last one, because it can use every core when the servers have ended.
+test-long-and-beds: $(READY)
+	@$(MAKE) -j2 --keep-going all-servers scripts beds-pythons long-others
+
+all-servers: $(READY)
+	$(LONG) -n 4 --dist loadgroup -m servers
 
 # It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/explanation/what-was-tried.md.
 test-real: $(READY)
