@@ -158,8 +158,8 @@ class Snapshots:
                 named |= "writer" in notes  # older versions noted neither writers nor timestamps of reads
         timelines.sort(txns)
         evidence = FoundAnomalies(history.pair)
-        for finding in _Contradictions(history, timelines, txns):
-            evidence.add_stated(*finding)
+        for name, ops, text, *facts in _Contradictions(history, timelines, txns):
+            evidence.add_stated(name, ops, text, *facts)
         dated = sum(txn.read_ts is not None for txn in txns)
         broken = {model for name in evidence.counts for model in rules_out(name)}
         is_allowed = bool(context.models) and broken.isdisjoint(context.models)

@@ -65,8 +65,7 @@ def has_capabilities(*capabilities: int) -> bool:
 def is_ending(pid: int) -> bool:
     """Whether a process has given up its memory, or has got SIGKILL."""
     with contextlib.suppress(OSError):
-        fields = dict(
-            line.partition(":")[::2] for line in Path(f"/proc/{pid}/status").read_text("latin-1").splitlines()
-        )
+        lines = Path(f"/proc/{pid}/status").read_text("latin-1").splitlines()
+        fields = {name: value for name, _, value in (line.partition(":") for line in lines)}
         return "VmSize" not in fields or bool(int(fields["ShdPnd"], 16) >> (signal.SIGKILL - 1) & 1)
     return True

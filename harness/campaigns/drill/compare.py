@@ -120,8 +120,8 @@ class _Pair:
             if all(row.state != "measured" for row in rows):
                 return ComparedFailure(self.failure, "unknown", why=f"{side} has not measured it: {rows[0].why}")
         columns = {column: self._column(column, tests) for column in COLUMNS}
-        judgement = min((each.judgement for each in columns.values()), key=_FIRST_TO_LAST.index)
-        return ComparedFailure(self.failure, judgement, columns)
+        deciding = min(columns.values(), key=lambda each: _FIRST_TO_LAST.index(each.judgement))
+        return ComparedFailure(self.failure, deciding.judgement, columns)
 
     def _column(self, column: str, tests: int) -> ComparedFigure:
         a, b = summary_of(self._a, column), summary_of(self._b, column)
