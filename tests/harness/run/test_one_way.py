@@ -25,6 +25,7 @@ MAY_READ = (
     # A feature is made from a spec, and reads its own field.
     "harness/features/extension.py:Extension.applies",
     "harness/features/known.py:",
+    "harness/features/payment_rate.py:PaymentRate.notes",
     # A stored run is checked.
     "harness/check/",
     "harness/other_systems/sql",
