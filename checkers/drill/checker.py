@@ -195,7 +195,7 @@ def _remarks_on_state(started: Started, ended: Ended) -> list[str]:
         found.append(f"The store began with a slow score of {started.slow_score}, so PD may have evicted it sooner.")
     if ended.readmitted:
         stores = printable(listed(ended.readmitted), 100)
-        found.append(f"The drill ended the eviction of {stores}; by default, PD keeps it up for half an hour.")
+        found.append(f"The drill ended the eviction of {stores}; PD would have kept it up for its recovery-duration.")
     if ended.whole is None and ended.why_not_whole:
         found.append(f"Whole again is unknown: {printable(ended.why_not_whole, 300)}.")
     if ended.why_unsettled and ended.why_unsettled != ended.why_not_whole:

@@ -195,7 +195,8 @@ class TikvLookout:
     async def readmit(self) -> None:
         """Replace PD's scheduler for slow stores by a new one with the same settings.
 
-        The old one would wait until the store's score is 1 again, which takes five minutes, and then for half an hour.
+        The old one would wait until the store's score is 1 again, which takes five minutes, and then for its
+        ``recovery-duration``: half an hour in 8.5, and ten minutes before.
         """
         settings = self._evictor
         try:

@@ -100,7 +100,7 @@ class Ended(msgspec.Struct, frozen=True, tag="ended"):
         whole: two looks, between which the last replica caught up; None if that was not seen.
         why_not_whole: why ``whole`` is None, as a phrase.
         why_unsettled: why the baseline is not back, as a phrase; empty if it is.
-        readmitted: the slow stores whose eviction the drill has ended. PD would have kept it up for half an hour.
+        readmitted: the slow stores whose eviction the drill has ended. PD would have kept it up for much longer.
     """
 
     time: int

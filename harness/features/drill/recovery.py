@@ -77,8 +77,8 @@ class Recovery:
         states, scores = watch.stores.states, watch.stores.slow_scores
         reasons = [f"PD lists {store} as {state}" for store, state in states.items() if state != "Up"]
         if not self._may_readmit:
-            how_long = "by default for half an hour after it has recovered"
-            reasons += [f"PD keeps {store} evicted as slow, {how_long}" for store in watch.evicted]
+            how_long = "until its score is 1 and the recovery-duration of evict-slow-store-scheduler has passed"
+            reasons += [f"PD keeps {store} evicted as slow {how_long}" for store in watch.evicted]
         reasons += [f"{store} has a slow score of {score}" for store, score in scores.items() if score >= SLOW_SCORE]
         reasons += [f"PD keeps {store} evicted as slow" for store in watch.evicted]
         for region in watch.regions:

@@ -14,11 +14,11 @@ from quorumquake.cluster.facilities import Facilities
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import each as each_time
 from quorumquake.harness.core.generators import sequence
-from quorumquake.harness.core.interfaces import Context
+from quorumquake.harness.core.interfaces import Context, Watcher
 from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Features
+from quorumquake.harness.feature import Features, Run, RunState
 from quorumquake.harness.features.upgrade.feature import Upgrade
 from quorumquake.harness.features.upgrade.steps import BETWEEN_NS, RollingUpgrade, UpgradeGenerator
 from quorumquake.harness.run.plan import make_spec
@@ -221,6 +221,21 @@ def test_a_step_that_cannot_begin_changes_nothing(busy, node, error):
     completion = upgrade(upgrades := Upgrades(busy), node)
     assert upgrades.upgraded == completion.value["targets"] == []
     assert completion.error == error
+
+
+def test_a_drill_gets_one_step_after_the_other():
+    cluster, features = upgradable(upgrades := Upgrades()), Features(spec_of(1), [Upgrade])
+    features.settings.is_timed = True
+    schedule = features.each[0].wrap_schedule(Schedule(()), TOPOLOGY)
+    [feature] = features.join(Run(features, cluster, None, schedule, None, Watcher(), None, RunState()))
+
+    async def carry_out_all():
+        for number, _ in enumerate(cluster.nodes):
+            await feature.nemesis_ops()[UPGRADE](features.settings.next_upgrade_step(number))
+
+    cluster.run(carry_out_all())
+    assert upgrades.upgraded[:3] == ["pd2", "pd3", "pd1"]
+    assert sorted(upgrades.upgraded) == sorted(node.name for node in cluster.nodes)
 
 
 def test_the_history_says_why_a_new_server_does_not_serve():
