@@ -52,7 +52,7 @@ def hosts_file(tmp_path, pds=3, stores=3):
 
 def test_the_default_drill_on_nine_stores_takes_at_most_half_an_hour(monkeypatch):
     with_disks(monkeypatch, "")
-    plan = planned(topology=str(EXAMPLE), **DOCKER)
+    plan = planned(topology=str(EXAMPLE), kv=9, **DOCKER)
     assert list(reasons(plan)) == [name for name in FAILURES if name != "upgrade"]
     assert not any(reasons(plan)[name] for name in ("disk-full", "disk-hangs", "zone-lost", "rolling-restart"))
     assert 15 * 60 < plan.spec.time_limit_s < 25 * 60  # some waits may take longer
