@@ -155,7 +155,7 @@ class DockerCluster(TikvCluster):
         self.zoned: ZonedCluster | None = None
         self.failpoints = StoreFailpoints(self.servers, self._logs.read)
         self.needs_failpoints = False
-        self.preloader = Preloader(self)
+        self.preloader = Preloader(self, self._logs.begin)
         self.relay = RaftRelay()
         self.needs_relay = False
         self.keeps_drift = False

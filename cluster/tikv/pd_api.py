@@ -280,6 +280,11 @@ class PdApi:
         disks = [(parse_size(each.get("available")) or 0, parse_size(each.get("capacity")) or 0) for each in found]
         return [disk for disk in disks if is_low_space(*disk, ratio)]
 
+    async def highest_slow_score(self) -> int:
+        """Return how slow the slowest store thinks it is: 1 for not at all, and 100 if PD should evict it."""
+        found = (await self._ask("GET", "/stores")).get("stores") or ()
+        return max([1, *(entry.get("status", {}).get("slow_score") or 1 for entry in found)])
+
     async def members(self) -> list[MemberInfo]:
         """Return all members of PD."""
         found = await self._ask("GET", "/members")

@@ -6,7 +6,6 @@ The Go program makes up the data and lists these regions; see ``program/backups/
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
@@ -31,11 +30,13 @@ from quorumquake.harness.system.memory import amount
 
 ROW_BYTES: Final = 1000
 _ROWS_PER_FILE: Final = 8000
-_FILES_AT_ONCE: Final = 3
+_FILES_AT_ONCE: Final = 2
 _BORDERS_PER_SPLIT: Final = 100
 _REQUEST_S: Final = 120.0
 _READY_S: Final = 120.0  # without progress; a store reports a quiet region once a minute
-_SPREAD_S: Final = 20.0  # likewise
+_CALM_S: Final = 25.0  # likewise; a store reports its slow score every 10 s
+_LONGEST_S: Final = 86_400
+_EVICTOR: Final = "evict-slow-store-scheduler"
 _POLL_S: Final = 1.0
 _FAIR_SHARE: Final = 0.7  # of an equal share of the leaders, for each store
 
@@ -79,13 +80,18 @@ def files_of(preload: Preload) -> Iterator[dict[str, Any]]:
 class Preloader:
     """Preloads a cluster, if ``plan`` was called before its start.
 
+    Args:
+        cluster: the cluster.
+        forget_logs: lets the saved logs of the servers begin now. Each region adds many lines, which reports search.
+
     Attributes:
         preload: what it will get, with the number of regions.
     """
 
-    def __init__(self, cluster: TikvCluster) -> None:
+    def __init__(self, cluster: TikvCluster, forget_logs: Callable[[], None]) -> None:
         self.preload = Preload()
         self._cluster = cluster
+        self._forget_logs = forget_logs
         self._replicas = 0
 
     def plan(self, preload: Preload, settings: Sequence[Table], replicas: int) -> int:
@@ -106,7 +112,10 @@ class Preloader:
         cluster, api = self._cluster, self._cluster.api
         try:
             await api.forbid_merges(PRELOAD_START)
+            await self._pause_evictions(_LONGEST_S)  # PD would keep a store that is busy now without leaders
             census = await self._load(on_step, log)
+            await self._pause_evictions(0)
+            score = await api.highest_slow_score()
             await spread_leaders(api, split_keys)  # PD has moved the workload's leaders away from the store that split
             names = {store.id: cluster.servers.name_at(store.address) for store in await api.stores()}
         except PdError as error:
@@ -115,10 +124,17 @@ class Preloader:
         leaders = ", ".join(sorted(f"{name} {census.leaders.get(store, 0)}" for store, name in names.items()))
         if census.lacking_leaders(len(names)):
             on_step(f"warning: PD has not spread the leaders of the preloaded regions evenly: {leaders}")
+        if score > 1:
+            on_step(f"warning: after the preload, a store has the slow score {score} of 100, so PD may evict it sooner")
+        self._forget_logs()
         data = f"{amount(self.preload.size)} in " if self.preload.size else ""
         cluster.facts["preload"] = f"{data}{count(census.regions, 'idle region' if data else 'empty region')}"
         cluster.facts["preloaded_leaders"] = leaders
         cluster.facts["preloaded_in"] = f"{time.monotonic() - began:.0f} s"
+
+    async def _pause_evictions(self, seconds: int) -> None:
+        if _EVICTOR in await self._cluster.api.schedulers():
+            await self._cluster.api.pause_scheduler(_EVICTOR, seconds)
 
     async def _load(self, on_step: OnStep, log: BinaryIO) -> Census:
         api, addresses = self._cluster.api, self._cluster.pd_addresses
@@ -128,10 +144,9 @@ class Preloader:
             calls.send()  # the set-up of backups, of which it needs nothing
             loader = _Loader(calls, api, self.preload, on_step)
             await loader.split()
-            census = await loader.wait()  # an empty region moves quickly, and PD does not limit such moves
-            if not self.preload.size:
-                return census
-            await loader.write()
+            if self.preload.size:
+                await loader.wait(for_slow_stores=False)  # an empty region moves quickly, and without PD's limits
+                await loader.write()
             return await loader.wait()
 
 
@@ -183,9 +198,13 @@ class _Loader:
             for worker in workers:
                 worker.cancel()
 
-    async def wait(self) -> Census:
-        """Wait until all regions have their leaders and replicas, and while PD goes on spreading the leaders."""
-        self._on_step("preloading: waiting for the leaders and replicas of the regions")
+    async def wait(self, *, for_slow_stores: bool = True) -> Census:
+        """Wait until all regions have their leaders and replicas, and then for as long as the cluster gets calmer.
+
+        It is calm when the leaders are spread, PD moves nothing, and no store is slow. A slow score of 100 takes five
+        minutes to fall.
+        """
+        self._on_step("preloading: waiting until the leaders are spread and the stores are calm")
         stores = len(await self._api.stores())
         replicas = min(await self._api.replicas(), stores)
         least: tuple[int, int] | None = None
@@ -193,18 +212,14 @@ class _Loader:
         while True:
             census = (await self._ask("count", borders=[PRELOAD_START], replicas=replicas)).census
             unready = census.unready + max(self._preload.regions - census.regions, 0)
-            to_do = (unready, census.lacking_leaders(stores) + await self._moving())
+            slowness = await self._api.highest_slow_score() - 1 if for_slow_stores else 0
+            to_do = (unready, census.lacking_leaders(stores) + len(await self._api.moving_regions()) + slowness)
             if least is None or to_do < least:
                 least, progress_at = to_do, time.monotonic()
             waited_s = time.monotonic() - progress_at
-            if not unready and (not to_do[1] or waited_s > _SPREAD_S):
+            if not unready and (not to_do[1] or waited_s > _CALM_S):
                 return census
             if waited_s > _READY_S:
                 what = f"{unready:,} of the {count(max(census.regions, unready), 'preloaded region')}"
                 raise EnvironmentFailure(f"{what} got no leader or lack a replica: try a smaller --preload")
             await asyncio.sleep(_POLL_S)
-
-    async def _moving(self) -> int:
-        with contextlib.suppress(PdError):
-            return len(await self._api.moving_regions())
-        return 0

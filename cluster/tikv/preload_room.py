@@ -13,7 +13,7 @@ from quorumquake.harness.config.preload import MOST_REGIONS, Preload
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.system.memory import GB, amount
 
-PER_REPLICA: Final = 100_000  # bytes of memory
+PER_REPLICA: Final = 200_000  # bytes of memory; each of 500 took about 160 KB on 8.5.8
 _SPLIT_SIZE: Final = 96 << 20  # TiKV's default until 8.3; it is larger since
 _SPARE: Final = 2 * GB  # of the machine's disk, for the run itself
 

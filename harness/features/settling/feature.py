@@ -178,9 +178,14 @@ class Settling(RecordedCheck):
             with self._noting_failure():
                 if self._prober is not None:
                     locks = await self._open_locks(stack)
-                    result = await settle(self._prober, locks, self._keys.keys(), self._safe_point)
+                    result = await settle(self._prober, locks, self._keys.keys(), self._safe_point, self._end_key())
                     return op.replace(value=msgspec.to_builtins(result))
         return op.replace(error=self._failure)
+
+    def _end_key(self) -> bytes:
+        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check loads no client)
+
+        return Access.of(self.spec).end_key
 
     async def _open_locks(self, stack: contextlib.AsyncExitStack) -> LockProbe:
         """Return the sweeper of all locks, with a new client of client-go that no fault has touched."""

@@ -35,16 +35,18 @@ class _Visit:
 class RegionProbe:
     """Follows each region until it has settled once, so PD's own balancing cannot prolong the wait for ever.
 
-    After a split or a merge, a region is verified again. ``keys`` are those of the workload.
+    After a split or a merge, a region is verified again. ``keys`` are those of the workload. The last region
+    must end at ``end_key``.
 
     Attributes:
         led: the regions and stores of the replicas that have served as leaders.
         waits_only_for_locks: whether the last look met no other obstacle.
     """
 
-    def __init__(self, prober: Prober, keys: Sequence[bytes]) -> None:
+    def __init__(self, prober: Prober, keys: Sequence[bytes], end_key: bytes = b"") -> None:
         self._prober = prober
         self._keys = keys
+        self._end_key = end_key
         self._visits: defaultdict[tuple[int, int], _Visit] = defaultdict(_Visit)
         self._asked_to_lead: set[tuple[int, str]] = set()
         self.led: set[tuple[int, str]] = set()
@@ -62,7 +64,7 @@ class RegionProbe:
         self.waits_only_for_locks = all(each.lock for each in failed)
         obstacles = [f"{symptom_of(each)} ({each.error})" for each in failed]
         routes = self._prober.routes
-        if not routes or [b"", *(each.end for each in routes)] != [*(each.start for each in routes), b""]:
+        if not routes or [b"", *(each.end for each in routes)] != [*(each.start for each in routes), self._end_key]:
             obstacles.append("PD's regions do not cover all keys")
         return obstacles
 

@@ -38,9 +38,11 @@ async def wait_until_settled(
     return obstacles
 
 
-async def settle(prober: Prober, locks: LockProbe, keys: Sequence[bytes], safe_point: int) -> SettleResult:
+async def settle(
+    prober: Prober, locks: LockProbe, keys: Sequence[bytes], safe_point: int, end_key: bytes = b""
+) -> SettleResult:
     """Probe the cluster as the faults left it, then under each other leader, and then compare the replicas."""
-    regions = RegionProbe(prober, keys)
+    regions = RegionProbe(prober, keys, end_key)
     patience_s = PATIENCE * prober.bound_ns / SECOND
 
     async def look_at_all() -> list[str]:

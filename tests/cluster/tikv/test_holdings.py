@@ -14,7 +14,7 @@ from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.process_usage import usage_of
 from quorumquake.cluster.tikv import holdings
 from quorumquake.cluster.tikv.leak_timers import leak_timers_of
-from quorumquake.cluster.tikv.pd_api import PdRegion, StoreInfo
+from quorumquake.cluster.tikv.pd_api import PdRegion, Preloaded, StoreInfo
 from quorumquake.harness.core.leaks import HOLDINGS
 
 IDLE = (Path(__file__).parent / "metrics/idle.txt").read_text()
@@ -46,7 +46,7 @@ def read(tmp_path, monkeypatch):
     async def returning(value):
         return value
 
-    def read(page=IDLE, replicas=1, suspects=(), version=""):
+    def read(page=IDLE, replicas=1, suspects=(), version="", preloaded=0):
         def serve(request):
             if request.url.path == "/metrics":
                 return httpx.Response(200, text=changed(page, REPLICAS, replicas)) if page else httpx.Response(503)
@@ -56,6 +56,7 @@ def read(tmp_path, monkeypatch):
         api = SimpleNamespace(
             stores=lambda: returning([StoreInfo(1, "kv1:1", version, "Up", 1, status_address="kv1:2")]),
             regions=lambda: returning([PdRegion(30, b"", b"", (1,), 1, healthy=True, epoch=(4, 2))]),
+            preloaded=lambda: returning(Preloaded(replicas={1: preloaded} if preloaded else {})),
             access=SimpleNamespace(
                 url=lambda address, path: f"http://{address}{path}",
                 http_client=lambda _: httpx.AsyncClient(transport=httpx.MockTransport(serve)),
@@ -67,6 +68,12 @@ def read(tmp_path, monkeypatch):
         return asyncio.run(stores.read(0, None, suspects))[0]
 
     return read
+
+
+def test_preloaded_replicas_are_no_leak_and_hide_none(read):
+    assert read(replicas=501, preloaded=500).held["replicas"] == 0
+    found = read(replicas=502, preloaded=500, suspects=["kv1"])
+    assert (found.held["replicas"], found.named) == (1, {})
 
 
 def test_an_idle_store_has_each_gauge_at_zero(read):

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, call
 
 from quorumquake.cluster.assumed_docker import AssumedDockerCluster
 from quorumquake.cluster.tikv.outages import TikvOutages
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Preloaded
 from quorumquake.harness.run.plan import make_spec
 
 
@@ -24,9 +24,10 @@ def test_pd_gives_a_store_up_only_while_it_is_retired():
     api.stores.return_value = [SimpleNamespace(id=1, address=cluster.servers["kv1"].host_port)]
     old, new = SimpleNamespace(stores=(1, 2, 3)), SimpleNamespace(stores=(2, 3, 4))
     api.regions.side_effect = [[old, old, new], [old, new, new], [new, new, new]]
+    api.preloaded.side_effect = [Preloaded(replicas={1: left, 2: 9}) for left in (5, 1, 0)]
     outages = TikvOutages(cluster, AsyncMock())
     asyncio.run(outages.retire("kv1"))
-    assert asyncio.run(outages.readmit("kv1")).measured == {"replicas_replaced": 2, "replicas_left": 0}
+    assert asyncio.run(outages.readmit("kv1")).measured == {"replicas_replaced": 7, "replicas_left": 0}
     assert asyncio.run(outages.readmit("kv1")).verified
     assert api.change_setting.await_args_list == [call("max-store-down-time", each) for each in ("25s", "30m0s")]
 

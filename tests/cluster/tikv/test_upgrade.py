@@ -14,7 +14,7 @@ from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv import upgrade as module
 from quorumquake.cluster.tikv.layout import ClusterLayout
-from quorumquake.cluster.tikv.pd_api import MemberInfo, PdRegion, StoreInfo
+from quorumquake.cluster.tikv.pd_api import MemberInfo, PdRegion, Preloaded, StoreInfo
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import ProgramVersion
 from quorumquake.harness.config.options import DockerOptions
@@ -117,6 +117,9 @@ class FakeCluster:
 
     async def regions(self) -> list[PdRegion]:
         return [PdRegion(at, b"", b"", self.replicas, leader, healthy=True) for at, leader in enumerate(self.leaders)]
+
+    async def preloaded(self) -> Preloaded:
+        return Preloaded()
 
     async def evict_leaders(self, store_id: int) -> None:
         await self._do(f"evict {store_id}")

@@ -53,6 +53,23 @@ func TestOnlyARefusalProvesThatNothingWasCollected(t *testing.T) {
 	}
 }
 
+func TestAnEndKeepsTheCollectionInOrderAndLimitsTheCompaction(t *testing.T) {
+	cluster, _ := tikvtest.StartCluster(t, true)
+	r, answer := &protocol.Request{TS: 7, End: []byte("p")}, &protocol.Reply{}
+	if err := CollectGarbage(context.Background(), cluster.KV, r, answer); err != nil || answer.SafePoint != 7 {
+		t.Fatal(answer.SafePoint, err)
+	}
+	if got := strings.Join(cluster.Asked, " "); got != "scan-lock safe-point" {
+		t.Fatal("old locks must be resolved first:", got)
+	}
+	if err := Compact(context.Background(), cluster.KV, r, answer); err != nil {
+		t.Fatal(err)
+	}
+	if got := string(cluster.Compacted[0].ToKey); got != "zp\x00\x00\x00\x00\x00\x00\x00\xf8" {
+		t.Fatalf("%q", got)
+	}
+}
+
 func TestEveryStoreCompactsSoThatTheFilterRuns(t *testing.T) {
 	cluster, _ := tikvtest.StartCluster(t, true)
 	answer := &protocol.Reply{}

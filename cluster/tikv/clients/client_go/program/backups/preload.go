@@ -45,6 +45,9 @@ func (r rows) pair(number int) pair {
 func (c *coordinator) splitAndScatter(ctx context.Context, r *request, _ *reply) error {
 	pd := c.kv.GetPDClient()
 	if err := retry(ctx, func(context.Context) error { // a large batch may need longer than one attempt has
+		if old := c.kv.GetRegionCache().TryLocateKey(r.Borders[0]); old != nil {
+			c.kv.GetRegionCache().InvalidateCachedRegion(old.Region) // the last batch has split it
+		}
 		_, err := c.kv.SplitRegions(ctx, r.Borders, false, nil)
 		return err
 	}); err != nil {
