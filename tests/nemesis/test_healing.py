@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorumquake.cluster.api.slow_stores import DELAY_SYNCS
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.op import HEAL_ALL, INFO
 from quorumquake.harness.core.rng import Streams
@@ -22,7 +23,8 @@ from tests.support.properties import examples
 
 LASTING = [kind for kind, fault in FAULTS.items() if isinstance(fault, LastingFault)]
 MODELLED = [name for name, each in SimCluster(Streams(0)).capabilities().items() if each.available]
-SIMULATED = [kind for kind in LASTING if set(FAULTS[kind].needs) <= set(MODELLED)]
+OF_DISKS = {DELAY_SYNCS}  # the idle servers of these tests have no disks
+SIMULATED = [kind for kind in LASTING if set(FAULTS[kind].needs) <= set(MODELLED) - OF_DISKS]
 PDS = ("pd1", "pd2", "pd3")
 STORES = ("kv1", "kv2", "kv3", "kv4", "kv5")
 TOPOLOGY = Topology(PDS, STORES, 8, (2, 4, 6), zones=ZONES)

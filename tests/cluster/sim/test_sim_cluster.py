@@ -5,6 +5,7 @@ import json
 import pytest
 
 from quorumquake.cluster.api import ABILITIES, ASPECTS, KEEP_OUTAGES, KILL_CLIENT, PLACE_REPLICAS, Faults, Node
+from quorumquake.cluster.api.slow_stores import DELAY_SYNCS, LIMIT_CPU
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Streams
@@ -56,10 +57,11 @@ def test_unsupported_faults_are_refused_with_the_reason():
     injections = {name for name in dir(Faults) if not name.startswith("_")} - undo - questions
     cluster = SimCluster(Streams(1), 3)
     capabilities = cluster.capabilities()
-    assert set(capabilities) == injections | {*ASPECTS, KEEP_OUTAGES, KILL_CLIENT, *ABILITIES}
+    assert set(capabilities) == injections | {*ASPECTS, KEEP_OUTAGES, KILL_CLIENT, DELAY_SYNCS, LIMIT_CPU, *ABILITIES}
     unsupported = {name for name, capability in capabilities.items() if not capability.available}
     assert unsupported - {*ASPECTS, KILL_CLIENT} == {
         PLACE_REPLICAS,
+        LIMIT_CPU,
         "stop",
         "transfer_region",
         "shuffle",
