@@ -19,7 +19,7 @@ DIGESTS = {
     "ingest": "040717965f4c154e",
     "ledger": "ce5634d027206ccd",
     "levels": "0445169b094c37f2",
-    "payments": "31bce7d6e54b0b22",
+    "payments": "a3be35d3bccb6933",
     "recovery": "6e3e9413c6946c3d",
     "register": "11995322feb6482f",
     "replicas": "ae101d372e332905",
