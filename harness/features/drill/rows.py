@@ -23,8 +23,8 @@ from quorumquake.harness.features.drill.recovery import Recovery
 from quorumquake.harness.features.drill.service import ServiceLevel
 from quorumquake.harness.features.drill.watch import Watch
 from quorumquake.nemesis.blast_radius import why_not_on
+from quorumquake.nemesis.drill_plan import DrillPlan, PlannedFailure
 from quorumquake.nemesis.registry import FAULTS
-from quorumquake.nemesis.schedule import DrillPlan, PlannedFailure
 from quorumquake.nemesis.situation import NotApplicable, Topology
 
 _RETRY_NS: Final = 2 * SECOND

@@ -18,12 +18,12 @@ until = 2999-01-01
 """
 BUG = {"bug": "skip-write-conflict"}
 RUNS = {
-    "valid": ({"nemesis": "kill"}, "5511490aa459fbd7"),
-    "invalid": (BUG, "43ecbe4f309b6fc5"),
-    "known": ({**BUG, "known": "known.toml"}, "41fa70dac6ffed80"),
-    "deep": ({"deep": True, "nemesis": "none"}, "5b634c241efe28dd"),
-    "long": ({"epoch_size": 100, "nemesis": "kill"}, "92f2fc0fe8f26a96"),
-    "long and known": ({**BUG, "epoch_size": 100, "known": "known.toml"}, "3d1b0e3a219d5f13"),
+    "valid": ({"nemesis": "kill"}, "fa09fc34a51e545c"),
+    "invalid": (BUG, "56955d485b0b5580"),
+    "known": ({**BUG, "known": "known.toml"}, "7d50b08256963f7f"),
+    "deep": ({"deep": True, "nemesis": "none"}, "451776dce86e4a5e"),
+    "long": ({"epoch_size": 100, "nemesis": "kill"}, "09656ae6b3b4db85"),
+    "long and known": ({**BUG, "epoch_size": 100, "known": "known.toml"}, "bfaf77474212a897"),
 }
 
 

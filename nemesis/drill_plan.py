@@ -1,0 +1,46 @@
+"""The plan of a drill: its failures in their order, and how long each lasts."""
+
+from __future__ import annotations
+
+import math
+
+import msgspec
+
+from quorumquake.harness.core.drill_table import FAILURES
+from quorumquake.harness.core.time import SECOND
+
+
+class PlannedFailure(msgspec.Struct, frozen=True):
+    """A row of a drill. Its target is chosen when it begins.
+
+    Attributes:
+        name: a key of ``harness.core.drill_table.FAILURES``.
+        kind: the fault that causes it.
+        start: when it is expected, in ns. It waits until the cluster has recovered from the previous one.
+        duration: in ns; 0 if it ends by itself.
+        why_not: why the cluster cannot have it, as a phrase; empty if it can.
+    """
+
+    name: str
+    kind: str
+    start: int
+    duration: int
+    why_not: str = ""
+
+
+class DrillPlan(msgspec.Struct, frozen=True):
+    """The rows of a drill, the length of its baseline, and an estimate of the whole main phase."""
+
+    rows: tuple[PlannedFailure, ...]
+    baseline_ns: int
+    expected_ns: int
+
+    def describe(self) -> str:
+        """One line for each row, and one for the expected time."""
+        lines = [f"{'baseline':<16} for {self.baseline_ns / SECOND:g} s"]
+        for row in self.rows:
+            how = f"for {row.duration / SECOND:g} s" if row.duration else "in turn"
+            what = f"cannot run: {row.why_not}" if row.why_not else f"{how:<10} {FAILURES[row.name]}"
+            lines.append(f"{row.name:<16} {what}")
+        minutes = math.ceil(self.expected_ns / (60 * SECOND))
+        return "\n".join([*lines, f"about {minutes} min by the cluster's clock, with the waits for its recovery"])
