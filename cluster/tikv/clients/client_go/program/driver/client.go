@@ -39,7 +39,7 @@ func (c *client) connect() (_ *txnkv.Client, err error) {
 		return nil, &protocol.Refused{Cause: err}
 	}
 	if c.kv == nil {
-		if c.kv, err = txnkv.NewClient(c.addresses, c.Access.TxnOptions()...); err == nil {
+		if c.kv, err = c.Access.Connect(c.addresses); err == nil {
 			c.wrap()
 		}
 	}

@@ -30,7 +30,7 @@ func (r *resolver) renew(pd []string) {
 	}
 	go func() {
 		defer r.isRenewing.Store(false)
-		if client, err := txnkv.NewClient(pd, r.settings.TxnOptions()...); err == nil {
+		if client, err := r.settings.Connect(pd); err == nil {
 			if old := r.client.Swap(client); old != nil {
 				time.Sleep(renewalPause)
 				go old.Close()
