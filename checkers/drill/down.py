@@ -101,7 +101,8 @@ def remarks_on(downtime: Downtime) -> list[str]:
     found = []
     if times.has_steps and late:
         longest = together([max(late, key=lambda each: _length(each, times)[1])])
-        found.append(f"Down adds up the outages of all steps: there were {len(late)}, and the longest took {longest}.")
+        which = f"there were {len(late)}, and the longest" if len(late) > 1 else "the only one"
+        found.append(f"Down adds up the outages of all steps: {which} took {longest}.")
     elif times.has_steps:
         found.append("Down adds up the outages of all steps, and none was seen.")
     elif late:
