@@ -60,7 +60,7 @@ class ClusterSetup(StoreSetup):
 
     def settings_of_stores(self) -> list[Table]:
         """Return the settings that the stores share, and those of each server that has its own."""
-        return [self.store_settings(), *(self.of_node(node).store_settings() for node in self._own_settings())]
+        return [each.settings_in_file("tikv") for each in (self, *map(self.of_node, self._own_settings()))]
 
     def why_refused(self) -> str:
         """Return what TiKV would refuse in the settings of some store; empty if we know of nothing."""

@@ -118,7 +118,7 @@ class StoreSetup:
     def public_settings(self, role: str) -> list[str]:
         """Return a server's configuration as lines of TOML, without the table ``security``, which may have secrets."""
         try:
-            table = parse_toml(self.config(role).decode("utf-8-sig", "replace"), "the configuration")
+            table = self.settings_in_file(role)
         except QuorumquakeError as error:  # a server may accept a file that is beyond our limits
             return [f"# {error}"]
         return as_lines({key: value for key, value in each_setting(table) if not key.startswith("security.")})
@@ -127,9 +127,9 @@ class StoreSetup:
         """Return the timers that decide the bound for stalls."""
         return timers_of(self._chosen, self._fitted["pd"].settings)
 
-    def store_settings(self) -> Table:
-        """Return the settings in the file that a store gets."""
-        return parse_toml(self.config("tikv").decode("utf-8-sig", "replace"), "the configuration")
+    def settings_in_file(self, role: str) -> Table:
+        """Return the settings in the file that a server gets."""
+        return parse_toml(self.config(role).decode("utf-8-sig", "replace"), "the configuration")
 
     def serves_only_raw_keys(self) -> bool:
         """Return whether the stores refuse transactions."""

@@ -51,8 +51,9 @@ class BrokenRules(AdvisoryCheck):
             raise UsageError("--broken-rules fail needs --cluster docker, with --record-messages or the nemesis raft")
 
     def advise(self, results: Results, case: CheckCase) -> None:
-        if case.folder and (rules := _check_record(case.folder, results.warnings)):
-            results.rules = replace(rules, broken=[self._with_doubts(each, case) for each in rules.broken])
+        assert case.folder is not None  # a binary record exists only in a folder
+        rules = _check_record(case.folder, results.warnings)
+        results.rules = replace(rules, broken=[self._with_doubts(each, case) for each in rules.broken])
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
@@ -67,12 +68,10 @@ class BrokenRules(AdvisoryCheck):
         )
 
 
-def _check_record(folder: RunFolder, warnings: list[str]) -> RuleResults | None:
-    """Check a run's record of messages; None if it has none. An error becomes a gap, and joins ``warnings``."""
+def _check_record(folder: RunFolder, warnings: list[str]) -> RuleResults:
+    """Check a run's record of messages. An error becomes a gap, and joins ``warnings``."""
     try:
         record = MessageRecord(folder)
-        if not record.exists:
-            return None
         rules = check_rules(record.batches(), RequestTrace(folder))
         return replace(rules, gaps=[*rules.gaps, *record.gaps()])
     except Exception as error:  # noqa: BLE001 (the verdict on the history stands without the rules)

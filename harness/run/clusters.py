@@ -159,6 +159,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
             return AssumedDockerCluster(servers, options.used_library, options.releases[1:])
         return DockerCluster.new(servers, "", options.used_library, options.releases[1:])
 
+    of_checks = {setup for check in recorded_checks() for setup in check.server_needs(options).setups}
     if options.docker is None:
         cluster = DockerCluster.existing(options.cluster_choice.place, options.used_library)
     else:
@@ -166,10 +167,10 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
         disks = options.docker.disks or has_disk_fault or any(map(needs_disks, options.nemesis))
         servers = dataclasses.replace(options.docker, disks=disks)
         cluster = new(servers)
-        if not disks and Setup.DISKS in _setups_of_checks(options) and cluster.shares_machine and not why_no_disks():
+        if not disks and Setup.DISKS in of_checks and cluster.shares_machine and not why_no_disks():
             cluster = new(dataclasses.replace(servers, disks=True))
         cluster.set_up_for(needs_of(options))
-        if Setup.BACKUP_FOLDER in _setups_of_checks(options):
+        if Setup.BACKUP_FOLDER in of_checks:
             cluster.backups.enable(shares_machine=cluster.shares_machine)
         cluster.memory.joining = int(needs_setup(options.nemesis, Setup.JOINING_STORE))
         if options.preload:
@@ -180,13 +181,9 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     cluster.api.use_keys_of(Access.of(options))
     cluster.client_links.proxy = proxy
     cluster.needs_failpoints = needs_setup(options.nemesis, Setup.FAILPOINTS)
-    cluster.needs_relay = needs_setup(options.nemesis, Setup.RELAY) or Setup.RELAY in _setups_of_checks(options)
+    cluster.needs_relay = needs_setup(options.nemesis, Setup.RELAY) or Setup.RELAY in of_checks
     cluster.keeps_drift = options.faults is not None
     return cluster.in_zones(zones)
-
-
-def _setups_of_checks(options: RunOptions) -> set[Setup]:
-    return {setup for check in recorded_checks() for setup in check.server_needs(options).setups}
 
 
 def needs_of(options: RunOptions) -> RunNeeds:
