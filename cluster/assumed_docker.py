@@ -11,8 +11,8 @@ from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.versions import check_tags
 from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.library_facts import Library
-from quorumquake.harness.config.options import DockerOptions
 
 ASSUMED: Final = (
     "no Docker engine answers, so this plan assumes one on this machine, with all faults of the network and enough "

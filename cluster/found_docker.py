@@ -8,7 +8,7 @@ import msgspec
 
 from quorumquake.cluster.hosts.docker.objects import FoundCluster
 from quorumquake.cluster.tikv.layout import ClusterLayout, NodeSpec
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 
 
 def layout_of(found: FoundCluster) -> ClusterLayout | None:

@@ -11,7 +11,7 @@ from typing import Final
 from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.tikv.data_archive import ArchiveWriter
 from quorumquake.cluster.tikv.layout import DATA
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.kept_data import KeptData, KeptNode
 from quorumquake.harness.system.aio import all_of

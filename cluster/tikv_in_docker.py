@@ -76,8 +76,8 @@ from quorumquake.cluster.tikv.store_setup import RunNeeds
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import check_tags, version_of_tikv
 from quorumquake.cluster.tikv.zones import ZonedCluster
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.library_facts import Library
-from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
 from quorumquake.harness.core.stall_bound import Timers
@@ -160,10 +160,10 @@ class DockerCluster(TikvCluster):
         self.needs_relay = False
         self.keeps_drift = False
         self.set_up_for(RunNeeds())
-        self._outages = TikvOutages(self, self._renew_member)
+        self._outages = TikvOutages(self, self.renew_host)
         # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
         self.faults = CombinedFaults(self.delays, *self.faults.parts, *self._abilities())
-        self.upgrades = NodeUpgrades(self, next_release, self._replace) if next_release else None
+        self.upgrades = NodeUpgrades(self, next_release, self.replace_host) if next_release else None
         self._lock: socket.socket | remote.RemoteLock | None = None
         self._runner: asyncio.Runner | None = None  # within ``postpone_stop``
         self._created = False  # whether this object created it: another cluster with the same name must not be removed
@@ -394,8 +394,8 @@ class DockerCluster(TikvCluster):
         self._logs.begin()
         if self._needs.outages:
             split_keys = [*split_keys, *self._outages.idle_keys.values()]
-        await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
-        self.facts |= await wait_for_spread(self.api, self.layout.options.labels, on_step)
+        await self.get_ready(split_keys, on_step, boot=self._origin != "existing", sites=self.layout.options.sites)
+        self.facts |= await wait_for_spread(self.api, self.layout.options, on_step)
         if self.needs_failpoints:
             await self.failpoints.require(self.layout.image("tikv"))
         if self.disks:
@@ -548,19 +548,19 @@ class DockerCluster(TikvCluster):
         rest = tuple(spec for spec in self.layout.nodes if spec.name != node)
         self.layout = msgspec.structs.replace(self.layout, nodes=rest)
 
-    async def _replace(self, node: str, image: str) -> None:
-        """Replace the container of a stopped server by one of this image; keep its log and its files."""
+    async def replace_host(self, node: str, image: str, command: Sequence[str] = ()) -> None:
+        """Give a stopped server a container of this image, and perhaps another command; keep its log and its files."""
         await self._logs.keep(node)
-        await self.servers[node].alone(partial(self.hosts[node].replace, image))
+        await self.servers[node].alone(partial(self.hosts[node].replace, image, command))
 
-    async def _renew_member(self, node: str) -> None:
-        """Give a dead member of PD a new container without data, in which it will join the others; keep its log."""
+    async def renew_host(self, node: str, command: Sequence[str] = ()) -> None:
+        """Give a dead server a new container without data; keep its log. By default, it joins the members of PD."""
         host = self.hosts[node]
         await self.servers.exits.look()  # an exit can be explained only while its container exists
         await self._logs.keep(node)
-        await self.servers[node].alone(partial(host.renew, self.layout.joining_command(node)))
+        await self.servers[node].alone(partial(host.renew, command or self.layout.joining_command(node)))
         self.servers.exits.note_replacement(node)
-        await host.write_file(CONFIG, self.setup.config_of_node(node, "pd"))
+        await host.write_file(CONFIG, self.setup.config_of_node(node, host.role))
         await self._furnish(node)
 
     async def save_logs(self, folder: Path, *, whole: bool = False) -> None:

@@ -12,7 +12,7 @@ import enum
 import pkgutil
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, Protocol, TypeVar
 
 from quorumquake.cluster.api import Cluster, Store
 from quorumquake.cluster.api.store import CollectsGarbage
@@ -84,6 +84,18 @@ class StopMode(enum.Enum):
     ABORT = enum.auto()  # at once, and the run fails
 
 
+class Workers(CollectsGarbage, Protocol):
+    """The client processes of a run."""
+
+    async def restart(self, addresses: tuple[str, ...]) -> None:
+        """Kill them. Their open operations get no answer, and their successors connect to these members of PD."""
+        ...
+
+    async def call(self, what: str) -> None:
+        """Let one of them call this method of the workload with a store. Raises EnvironmentFailure."""
+        ...
+
+
 @dataclass
 class RunState:
     """The changing part of a run. ``LiveRun`` owns it, and features reach it only through the methods of ``Run``."""
@@ -106,7 +118,7 @@ class Run:
     schedule: Schedule
     folder: RunFolder | None  # None if the run keeps its history in memory, and writes no files
     watcher: Watcher
-    workers: CollectsGarbage | None  # the client processes; None if the clients run in this process
+    workers: Workers | None  # None if the clients run in this process
     _state: RunState
 
     @property

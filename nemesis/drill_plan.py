@@ -6,6 +6,7 @@ import math
 
 import msgspec
 
+from quorumquake.harness.core.disasters import DISASTER
 from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.time import SECOND
 
@@ -39,7 +40,7 @@ class DrillPlan(msgspec.Struct, frozen=True):
         """One line for each row, and one for the expected time."""
         lines = [f"{'baseline':<16} for {self.baseline_ns / SECOND:g} s"]
         for row in self.rows:
-            how = f"for {row.duration / SECOND:g} s" if row.duration else "in turn"
+            how = f"for {row.duration / SECOND:g} s" if row.duration else "once" if row.kind == DISASTER else "in turn"
             what = f"cannot run: {row.why_not}" if row.why_not else f"{how:<10} {FAILURES[row.name]}"
             lines.append(f"{row.name:<16} {what}")
         minutes = math.ceil(self.expected_ns / (60 * SECOND))

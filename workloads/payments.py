@@ -2,12 +2,16 @@
 
 A transfer writes one entry beside each of its accounts, in the same transaction. At the end an audit reads all entries
 and balances at one timestamp, so it can name each transfer that is lost.
+
+A forced recovery may lose transfers. So the payments before a disaster use the even accounts, and those after it the
+odd ones. The bank's checkers judge both, and only the judge of the disaster sees what is left of the even accounts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+import copy
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, Final, Literal
 
 from quorumquake.checkers.bank.balance import TotalBalance
 from quorumquake.checkers.bank.half_commits import HalfCommits
@@ -27,11 +31,12 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.bank import in_bank_mode, transfer_readbacks
 from quorumquake.workloads.parts.bank_client import open_accounts
-from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec
+from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec, initial_record
 from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.fixed_rate import WRITES_PER_READ, FixedRate, clients_for
 from quorumquake.workloads.parts.payment_client import GRACE_S, PaymentClient
 from quorumquake.workloads.parts.readback import ReadbackGenerator
+from quorumquake.workloads.parts.setup import write_initial
 
 USUAL_RATE: Final = 20.0  # payments a second
 BALANCE: Final = 1_000_000_000  # of each account at first: ten million of the largest debits
@@ -77,7 +82,26 @@ class Payments(TxnWorkload):
         self.rate = USUAL_RATE
         self._layout = AccountKeys(run_id, accounts, workload=self.name)
         self._codec = RecordCodec(run_id)
-        self._rounds = Rounds(accounts, regions)
+        self._rounds = self._all_rounds = Rounds(accounts, regions)
+        self._books: Literal["open", "lost", "reopened"] = "open"
+
+    def expect_disaster(self) -> None:
+        """Keep the odd accounts for the time after the disaster."""
+        self._rounds = self._all_rounds.half(0)
+
+    def close_books(self) -> None:
+        """Note that the disaster has come. Without ``reopen_books``, there is nothing to audit or to read back."""
+        self._books = "lost"
+
+    async def reopen(self, store: Store) -> None:
+        """Write the initial balances of the odd accounts that the recovery has lost."""
+        records = [initial_record(account, BALANCE) for account in range(1, len(self._layout.keys), 2)]
+        await write_initial(store, {self._layout.keys[each.account]: self._codec.encode(each) for each in records})
+
+    def reopen_books(self) -> None:
+        """Go on with the odd accounts, after a client process has called ``reopen``."""
+        self._rounds = self._all_rounds.half(1)
+        self._books = "reopened"
 
     def clients_needed(self, rate: float) -> int:
         """Return with how many clients all operations begin in time, even if each one waits until its deadline."""
@@ -85,7 +109,7 @@ class Payments(TxnWorkload):
 
     def keys(self) -> Sequence[bytes]:
         """Return the key of the first account of each region."""
-        return [self._layout.keys[accounts.start] for accounts in self._rounds.regions]
+        return [self._layout.keys[accounts.start] for accounts in self._all_rounds.regions]
 
     def split_keys(self) -> Sequence[bytes]:
         """Return the keys at which regions are split before the run."""
@@ -135,11 +159,12 @@ class Payments(TxnWorkload):
 
     def final_generator(self) -> AuditPages:
         """Return the pages of the audit."""
-        return AuditPages(self.unique)
+        return AuditPages(self.unique, lambda: self._books)
 
     def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
         """Return the bank's readbacks, which show whether tikv-client has dropped a write. A few clients suffice."""
-        readbacks = transfer_readbacks(self, history, share, anomalies)
+        is_open = self._books == "open"
+        readbacks = transfer_readbacks(self, history, share if is_open else 0, anomalies if is_open else ())
         readbacks.clients = READBACK_CLIENTS
         return readbacks
 
@@ -163,6 +188,12 @@ class Rounds:
     def __init__(self, accounts: int, regions: int) -> None:
         self.regions = [range(accounts * each // regions, accounts * (each + 1) // regions) for each in range(regions)]
 
+    def half(self, parity: int) -> Rounds:
+        """Return the rounds of only the even accounts (0), or the odd ones (1)."""
+        half = copy.copy(self)
+        half.regions = [accounts[(accounts.start + parity) % 2 :: 2] for accounts in self.regions]
+        return half
+
     def accounts(self, number: int, *, speed: int = 1, is_ahead: bool = False) -> tuple[int, int]:
         """Return the two accounts of the operation with this number.
 
@@ -185,14 +216,15 @@ class Rounds:
     def opposite(self, account: int) -> int:
         """Return the account of the same region whose turn is farthest from that of ``account``."""
         accounts = next(each for each in self.regions if account in each)
-        return accounts[(account - accounts.start + len(accounts) // 2) % len(accounts)]
+        return accounts[(accounts.index(account) + len(accounts) // 2) % len(accounts)]
 
 
 class AuditPages:
     """Reads one page after the other, all at the timestamp of the first. It repeats a page that fails, or gives up."""
 
-    def __init__(self, ids: Iterator[int]) -> None:
+    def __init__(self, ids: Iterator[int], books: Callable[[], str] = lambda: "open") -> None:
         self._ids = ids
+        self._books = books
         self._page: dict[str, Any] | None = {"start": ""}  # the next one; None: the audit is over
         self._starts = 1
         self._open: int | str | None = None  # the process that reads a page
@@ -201,7 +233,7 @@ class AuditPages:
 
     def next(self, ctx: Context) -> NextOp:
         """Return the next page for the client that has read the last one; after a failure, for another client."""
-        if self._page is None:
+        if self._page is None or self._books() == "lost":
             return None
         if self._open is not None or not ctx.free:
             return PENDING
@@ -209,6 +241,7 @@ class AuditPages:
             return later(ctx, self._not_before)
         self._open = ctx.processes[ctx.free[0 if self._failures else -1]]
         value = {"id": next(self._ids), "via": "scan", "accounts": [], "final": True, **self._page}
+        value |= {"closed": []} if self._books() == "reopened" else {}
         return Op(-1, ctx.time, self._open, INVOKE, READ, value)
 
     def update(self, op: Op) -> None:

@@ -9,14 +9,16 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.drill.attempts import NEVER, Attempts, NamesAccounts, attempts_of
+from quorumquake.checkers.drill.disaster.aftermath import down_until_recovered, with_aftermath
 from quorumquake.checkers.drill.down import Downtime, measure_down, remarks_on
 from quorumquake.checkers.drill.failure_times import FailureTimes, NoFigures, seconds, times_of
 from quorumquake.checkers.drill.money import Money, periods_of
 from quorumquake.checkers.drill.outages import regions_of
 from quorumquake.checkers.drill.record import DrillRecord
-from quorumquake.checkers.drill.service import Load, flattering_p99, has_failures, patience_of
+from quorumquake.checkers.drill.service import Load, flattering_p99, has_failures, patience_of, strained
 from quorumquake.checkers.drill.steps import steps_of
 from quorumquake.checkers.payments.audit import audit_of
+from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.drill_record import DRILL, Begin, Ended, Entry, Started
 from quorumquake.harness.core.drill_table import DRILL_CHECKER, Row, Table
 from quorumquake.harness.core.interfaces import CheckContext
@@ -38,12 +40,14 @@ class DrillChecker:
     Args:
         entries: ``DRILL.read(...)``.
         workload: names the accounts of each operation.
+        balance: that of each account at first; only a disaster needs it.
     """
 
     name = DRILL_CHECKER
 
-    def __init__(self, entries: Iterable[Entry], workload: NamesAccounts) -> None:
+    def __init__(self, entries: Iterable[Entry], workload: NamesAccounts, balance: int = 0) -> None:
         self._entries = entries
+        self._balance = balance
         self._workload = workload
 
     def check(self, history: History, context: CheckContext) -> Verdict:
@@ -54,7 +58,7 @@ class DrillChecker:
             return Verdict(self.name, "unknown", note=record.damage or f"{DRILL.name} ends before the drill began")
         if record.begin.payments * history.time[-1] / SECOND > _MOST_DUE + 100 * history.n:
             return Verdict(self.name, "unknown", note=f"the rate in {DRILL.name} does not fit the history")
-        table = _Drill(record, record.begin, history, self._workload).table()
+        table = _Drill(record, record.begin, history, self._workload).table(self._balance)
         unknown = [row for row in table.rows if row.state == "unknown"]
         note = record.damage
         if unknown and not note:
@@ -70,6 +74,8 @@ class _Drill:
     def __init__(self, record: DrillRecord, begin: Begin, history: History, workload: NamesAccounts) -> None:
         self._record = record
         self._begin = begin
+        self._history = history
+        self._is_final = any(DISASTERS[name].is_final for name in record.started if name in DISASTERS)
         self._nemesis = history.nemesis_ops()
         self._end = int(history.time[-1])
         self._payments = attempts_of(history, "transfer", workload)
@@ -81,7 +87,7 @@ class _Drill:
         self._usual_time = (baseline.start, baseline.end) if baseline and baseline.end <= self._end else None
         self._baseline = self._load.service(*self._usual_time) if self._usual_time else None
 
-    def table(self) -> Table:
+    def table(self, balance: int) -> Table:
         record = self._record
         writes: dict[str, Downtime] = {}
         rows = {name: self._row_without_start(name) for name in self._begin.failures}
@@ -93,7 +99,9 @@ class _Drill:
         courses = [self._course(name, writes.get(name)) for name in record.started]
         for name, period in zip(record.started, periods_of(courses), strict=True):
             if name in writes:
-                rows[name] = self._measured(name, writes[name], period)
+                rows[name] = self._measured(name, writes[name], (0, NEVER) if name in DISASTERS else period)
+            if name in DISASTERS and record.struck:
+                rows[name] = with_aftermath(rows[name], self._history, record, self._audit, balance)
         first_start = min((each.time for each in record.started.values()), default=NEVER)
         look = next((each for each in reversed(record.looks) if each.time <= first_start), None)
         table = Table(
@@ -118,6 +126,8 @@ class _Drill:
         started, ended = record.started[name], record.ended.get(name)
         if ended is None or ended.time > self._end:
             raise NoFigures(record.damage or "the drill ended during this failure")
+        if self._is_final and record.recovered is None:
+            raise NoFigures(printable(ended.why_unsettled, 400) or "the recovery did not finish")
         limit = min((each.time for each in record.started.values() if each.time > started.time), default=self._end)
         times = times_of(started, ended, max(limit, ended.time), self._nemesis)
         accounts = np.concatenate((self._payments.accounts.ravel(), self._reads.accounts.ravel()))
@@ -130,7 +140,7 @@ class _Drill:
     def _down(self, attempts: Attempts, times: FailureTimes) -> Downtime:
         near = attempts.where((attempts.end >= times.start - _CONTEXT_NS) & (attempts.start < times.limit))
         regions = regions_of(near, self._record.looks, times.start, times.end)
-        return measure_down(regions, times, patience_of(self._baseline))
+        return (down_until_recovered if self._is_final else measure_down)(regions, times, patience_of(self._baseline))
 
     def _course(self, name: str, writes: Downtime | None) -> tuple[int, int, int]:
         """Return when a row started, when the cluster had recovered, and when the row ended."""
@@ -148,6 +158,7 @@ class _Drill:
         service = self._load.service(*span)
         in_doubt, committed = self._money.in_doubt(*period)
         whole = ended.whole
+        lead = min([times.start, *(each.since for each in record.links)])  # the prelude of a disaster
         return Row(
             name,
             "measured",
@@ -161,9 +172,9 @@ class _Drill:
             service=service,
             whole_again=whole and seconds(whole[0] - times.repaired, whole[1] - times.repair),
             steps=steps_of(record.started[name], record, writes),
-            curve=self._load.curve(times.start, times.end, writes.of_regions),
+            curve=self._load.curve(times.start, times.end, writes.of_regions, times.start - lead),
             remarks=[
-                *self._load.limits(*span, record.strains),
+                *(strained if self._is_final else self._load.limits)(*span, record.strains),
                 *remarks_on(writes),
                 *flattering_p99(service, self._baseline),
                 *_remarks_on_state(record.started[name], ended),
@@ -180,7 +191,7 @@ class _Drill:
             found += [f"In the baseline, {lower_first(each)}" for each in limits]
         if table.lost is None:
             found.append(f"Losses are unknown, because {self._audit.doubt}.")
-        elif table.lost.count:
+        elif table.lost.count and not self._record.struck:
             found.append(
                 "The audit ran at the end, so a row has the lost transfers that were acknowledged in its time."
             )

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from quorumquake.harness.core.disaster_record import Apart, DisasterEntry, Done, Recovered, State, Struck
+from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.drill_record import (
     DRILL,
     Baseline,
@@ -39,6 +41,11 @@ class DrillRecord:
         self.started: dict[str, Started] = {}
         self.ended: dict[str, Ended] = {}
         self.skipped: dict[str, Skipped] = {}
+        self.states: list[State] = []
+        self.links: list[Apart] = []
+        self.struck: Struck | None = None
+        self.steps: list[Done] = []
+        self.recovered: Recovered | None = None
         self.damage = ""
         try:
             for entry in entries:
@@ -64,8 +71,42 @@ class DrillRecord:
                 self.events.append(entry)
             case Strain():
                 self.strains.append(entry)
-            case _:
+            case Started() | Ended() | Skipped():
                 self._add_row(entry)
+            case _:
+                self._add_of_disaster(entry)
+
+    def _add_of_disaster(self, entry: DisasterEntry) -> None:
+        match entry:
+            case State():
+                _require(
+                    "states out of order", max([entry.since, *(each.time for each in self.states[-1:])]) <= entry.time
+                )
+                self.states.append(entry)
+            case Apart():
+                _require(
+                    "links out of order", max([entry.since, *(each.time for each in self.links[-1:])]) <= entry.time
+                )
+                self.links.append(entry)
+            case Struck():
+                _require("a disaster that was not begun", not self.struck and self.started.keys() & DISASTERS.keys())
+                self.struck = entry
+            case Done():
+                _require("a recovery without a disaster", self.struck)
+                self.steps.append(entry)
+            case Recovered():
+                _require(
+                    "a wrong recovery", self.struck and not self.recovered and bool(entry.point) == bool(entry.origin)
+                )
+                self.recovered = entry
+
+    def changes_of_state(self) -> list[State]:
+        """Return PD's first state of DR Auto-Sync, and each one that differs from the one before."""
+        return [
+            now
+            for before, now in zip([None, *self.states], self.states, strict=False)
+            if not before or before.state != now.state
+        ]
 
     def _add_row(self, entry: Started | Ended | Skipped) -> None:
         name = entry.failure

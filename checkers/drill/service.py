@@ -57,11 +57,15 @@ class Load:
         )
         return Service(due, due - len(took), due - len(begun.due), p50, p99)
 
-    def curve(self, start: int, end: int, outages: Sequence[Outage]) -> list[Second]:
-        """Return each whole second from just before a fault's ``start`` to ``end``. An outage is of one region."""
-        shown = self._due_in(start - _CURVE_BEFORE_S * SECOND, end)
+    def curve(self, start: int, end: int, outages: Sequence[Outage], lead_ns: int = 0) -> list[Second]:
+        """Return each whole second from just before a fault's ``start``, or from ``lead_ns`` earlier, to ``end``.
+
+        An outage is of one region.
+        """
+        before_s = _CURVE_BEFORE_S + min(lead_ns // SECOND, _CURVE_S)
+        shown = self._due_in(start - before_s * SECOND, end)
         points = []
-        for at in range(-_CURVE_BEFORE_S, min((end - start) // SECOND, _CURVE_S)):
+        for at in range(-before_s, min((end - start) // SECOND, _CURVE_S)):
             begin = start + at * SECOND
             begun = shown.where((shown.due >= begin) & (shown.due < begin + SECOND))
             took = (begun.end - begun.due)[begun.is_ok]
@@ -75,7 +79,7 @@ class Load:
 
         A payment that began late or never is blamed on stuck clients if as many were open as ever, else on the harness.
         """
-        found = _strained(begin, end, strains)
+        found = strained(begin, end, strains)
         begun, planned = self._due_in(begin, end), self._planned(begin, end)
         held_back = np.setdiff1d(np.array(planned, np.int64), begun.due[begun.start - begun.due <= _LATE_NS])
         stuck = int(np.count_nonzero(self._open_at(held_back + _LATE_NS) >= max(self._most_open, 1)))
@@ -90,7 +94,7 @@ class Load:
         return found
 
 
-def _strained(begin: int, end: int, strains: Sequence[Strain]) -> list[str]:
+def strained(begin: int, end: int, strains: Sequence[Strain]) -> list[str]:
     """Return a sentence if the machine or the harness had no CPU left in more than a quarter of a period."""
     after = [each for each in strains if each.time > begin]
     own = after[: sum(each.time < end for each in after) + 1]

@@ -19,6 +19,7 @@ from quorumquake.harness.core.text import count, printable
 _SILENCES_STORE: Final = ("store-dies", "store-freezes", "store-cut-off", "zone-lost")
 _SILENCES_PD: Final = ("pd-dies", "pd-cut-off", "zone-lost")
 _OF_FAULT: Final = ("The fault took effect", "The fault was repaired")
+_OF_DISASTER: Final = ("The servers were lost", "The recovery had ended")
 _OF_STEPS: Final = ("The first step began", "The last step ended")
 _OUTAGES: Final = 8  # that are listed
 _SLACK_S: Final = 1.0  # for the vote, the report to PD, and the looks at PD
@@ -81,11 +82,12 @@ def steps_of(started: Started, record: DrillRecord, downtime: Downtime) -> list[
     times = downtime.times
     settings = _Settings(record.begin.settings if record.begin else {})
     events = [each for each in record.events if times.start < each.time <= times.end]
-    first, last = _OF_STEPS if times.has_steps else _OF_FAULT
+    first, last = _OF_STEPS if times.has_steps else _OF_DISASTER if record.recovered else _OF_FAULT
     steps = [
         *(_step_of(each, started.failure, times, settings) for each in events),
         *(() if times.has_steps else _leader_steps(started.failure, record, times, settings)),
         *_client_steps(downtime),
+        *_state_steps(record, times),
         Step(last, times.after_fault(times.repair, times.repaired)),
     ]
     return [Step(first, seconds(0, times.effect - times.start)), *sorted(steps, key=lambda step: step.at.most)]
@@ -101,6 +103,12 @@ def _step_of(event: Event, failure: str, times: FailureTimes, settings: _Setting
         fits = is_during and failure == "disk-hangs" and event.node in times.nodes
         return Step(f"PD began to evict {node} as slow", at, settings.eviction(at) if fits else "")
     return Step(f"The eviction of {node} ended", at)
+
+
+def _state_steps(record: DrillRecord, times: FailureTimes) -> Iterator[Step]:
+    for change in record.changes_of_state():
+        if change.time > times.start:
+            yield Step(f"PD's state became {printable(change.state, 20)}", times.after_fault(change.since, change.time))
 
 
 def _leader_steps(failure: str, record: DrillRecord, times: FailureTimes, settings: _Settings) -> Iterator[Step]:

@@ -32,6 +32,7 @@ class _PageValue(msgspec.Struct):
     next: str | None
     evidence: list[tuple[_Int64, _Int64, _Int64]]
     strange: list[str] = []
+    closed: list[tuple[_Int64, _Int64]] | None = None
 
 
 class Page(NamedTuple):
@@ -40,10 +41,12 @@ class Page(NamedTuple):
     Attributes:
         position: that of its completion.
         strange: the keys that it found and that are neither an account nor well-formed evidence.
+        closed: after a forced recovery, the even accounts with their balances; otherwise None.
     """
 
     position: int
     strange: list[str]
+    closed: list[tuple[int, int]] | None = None
 
 
 class Audit(NamedTuple):
@@ -57,6 +60,7 @@ class Audit(NamedTuple):
         is_expected: for each entry, whether it is the debit or the credit of a transfer in the history.
         transfers: all transfers, in the order of their ids. The remaining attributes have an entry for each.
         is_owed: it was acknowledged before the audit began.
+        is_closed: it came before a forced recovery, so the promise of that recovery decides whether it may be lost.
     """
 
     doubt: str
@@ -69,6 +73,7 @@ class Audit(NamedTuple):
     has_debit: Mask
     has_credit: Mask
     is_owed: Mask
+    is_closed: Mask
 
     @property
     def is_complete(self) -> bool:
@@ -112,7 +117,8 @@ def audit_of(history: HistoryLike) -> Audit:
     has_ended = (transfers.completed >= 0) & (transfers.completed < (history.pair[pages[0].position] if pages else 0))
     doubt = _NOT_FINISHED if not pages else "" if has_ended.all() else _TOO_EARLY
     is_owed = has_ended & (transfers.outcome == OK_CODE)
-    return Audit(doubt, ts, pages, evidence, is_expected, transfers, ids, has_debit, has_credit, is_owed)
+    is_closed = (fields["from"][transfers.invoked] % 2 == 0) & any(page.closed is not None for page in pages)
+    return Audit(doubt, ts, pages, evidence, is_expected, transfers, ids, has_debit, has_credit, is_owed, is_closed)
 
 
 def _last_audit(history: HistoryLike) -> tuple[int, list[Page], Longs]:
@@ -134,7 +140,7 @@ def _last_audit(history: HistoryLike) -> tuple[int, list[Page], Longs]:
         elif (page.start, page.ts) != expected:
             continue
         expected = (page.next, page.ts)
-        pages.append(Page(position, page.strange))
+        pages.append(Page(position, page.strange, page.closed))
         tables.append(np.insert(np.array(page.evidence, np.int64).reshape(-1, PAGE), PAGE, position, axis=1))
         if page.next is None:
             whole = (page.ts, pages, np.concatenate(tables))

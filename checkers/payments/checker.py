@@ -52,7 +52,7 @@ class AuditChecker:
             return found.verdict(self.name, audit.doubt)
         tell = _Narrator(history, audit)
         is_shown = audit.has_debit | audit.has_credit
-        is_judged = ~_dropped_by_client(history, audit, context)
+        is_judged = ~_dropped_by_client(history, audit, context) & ~audit.is_closed
         found.add_all("lost-transfer", np.flatnonzero(audit.is_owed & ~is_shown & is_judged), tell.lost)
         found.add_all("half-transfer", np.flatnonzero((audit.has_debit != audit.has_credit) & is_judged), tell.half)
         has_failed = audit.transfers.outcome == FAIL_CODE
@@ -73,7 +73,7 @@ class AuditChecker:
             "committed_in_doubt": int((in_doubt & is_shown).sum()),
         }
         verdict = found.verdict(self.name, audit.doubt, details=details)
-        if lost := details["lost"]:
+        if (lost := details["lost"]) and not audit.is_closed[is_lost].all():
             verdict.note = f"the audit misses {count(lost, 'acknowledged transfer')}, with {money:,} in all"
         return verdict
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime as dt
 import re
 from collections.abc import Callable, Iterable
@@ -55,15 +56,15 @@ def flushed_without_timestamp(anomaly: Anomaly, record: RunRecord) -> bool:
 
 
 def _log_shows(anomaly: Anomaly, record: RunRecord, is_shown: Callable[[Iterable[bytes]], bool]) -> bool:
-    """Ask a question of the log of the store that an anomaly names. Without a readable log, the answer is no."""
+    """Ask the log of the store that an anomaly names, or else that of each store. An unreadable one says no."""
     store = anomaly.about.node
-    if not _NAME_OF_STORE.fullmatch(store) or record.folder is None:
+    if record.folder is None or (store and not _NAME_OF_STORE.fullmatch(store)):
         return False
-    try:
-        with open_regular(record.folder.logs / f"{store}.log") as log:
-            return is_shown(log)
-    except (OSError, ValueError):
-        return False
+    for path in record.folder.logs.glob(f"{store or 'kv*'}.log"):
+        with contextlib.suppress(OSError, ValueError), open_regular(path) as log:
+            if is_shown(log):
+                return True
+    return False
 
 
 def _time_s(line: bytes) -> float:

@@ -19,6 +19,7 @@ from quorumquake.checkers.shipped.log_backup import (
 )
 from quorumquake.checkers.shipped.panics import lost_read_index, wrote_snapshot_to_full_disk
 from quorumquake.checkers.shipped.record import RunRecord, was_refused_in_retry
+from quorumquake.harness.core.disasters import SMALL_GAP
 from quorumquake.harness.core.known import Recognition, contains
 from quorumquake.harness.core.op import CLIENT_SAID, COMMIT_DEADLINE_US, transactions_in
 from quorumquake.harness.core.rules import FORGOTTEN_LOCK
@@ -131,6 +132,11 @@ def _forgot_lock(anomaly: Anomaly, _: RunRecord) -> bool:
     return anomaly.rule == f"safe-ts ({FORGOTTEN_LOCK})"
 
 
+def _declared_sync_with_gap(anomaly: Anomaly, _: RunRecord) -> bool:
+    """Return whether the losses came before the state sync, while the second site had a gap that TiKV allows."""
+    return anomaly.about.kind == SMALL_GAP
+
+
 def _rolled_back_optimistic_primary(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether the trace shows that the transaction of each unprotected rollback was optimistic."""
     broken = next((each for each in record.broken_rules if each.label == anomaly.rule), None)
@@ -154,5 +160,6 @@ _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
     "early-log-checkpoint": announced_retried_flush,
     "queued-flush": committed_behind_queued_flush,
     "overwritten-log-metadata": overwrote_flush_without_timestamp,
+    "early-sync": _declared_sync_with_gap,
     "unprotected-rollback": _rolled_back_optimistic_primary,
 }

@@ -23,6 +23,8 @@ from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.cluster.tikv.readiness import TikvProfile, split_at, spread_leaders, wait_for_leader, wait_until_ready
+from quorumquake.cluster.tikv.two_sites import lead_in_first_site, place_in_sites
+from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.core.time import MILLISECOND
 
@@ -84,10 +86,12 @@ class TikvCluster(HostCluster):
         """Wait until the running servers serve, then split regions at ``split_keys`` and spread their leaders."""
         await self.get_ready(split_keys, on_step, boot=False)
 
-    async def get_ready(self, split_keys: Sequence[bytes], on_step: OnStep, *, boot: bool) -> None:
+    async def get_ready(
+        self, split_keys: Sequence[bytes], on_step: OnStep, *, boot: bool, sites: Sites | None = None
+    ) -> None:
         """Wait until the cluster serves, then split its regions and spread their leaders.
 
-        With ``boot``, first start PD and then the stores.
+        With ``boot``, first start PD and then the stores. With ``sites``, all leaders are in the first one.
 
         Raises:
             EnvironmentFailure: the cluster does not start.
@@ -99,16 +103,22 @@ class TikvCluster(HostCluster):
             on_step("starting PD")
             await self.servers.start_all("pd")
             await wait_for_leader(self.api, self.pd_addresses, check)
+            if sites:
+                await lead_in_first_site(self.api, sites)
             await self.servers.start_all("tikv")
         on_step(f"waiting for PD and {stores} stores")
         if self.api.access.keyspace and not boot:
             await check_keyspace(self.api)
         await wait_until_ready(self.api, stores, check)
+        leading: set[int] = set()
+        if sites:
+            on_step("placing the replicas in the two sites")
+            leading = await place_in_sites(self.api, sites, self.servers.name_at)
         if split_keys:
             on_step("splitting regions and spreading their leaders")
             await split_at(self.api, split_keys)
             await wait_until_ready(self.api, stores, check)
-            await spread_leaders(self.api, split_keys)
+            await spread_leaders(self.api, split_keys, leading)
             self.pd.keep_borders(split_keys)
         with contextlib.suppress(PdError):
             self.facts["pd_version"] = await self.api.version()

@@ -9,6 +9,7 @@ from typing import Any, Final
 from quorumquake.cluster.api import Node, OnStep
 from quorumquake.cluster.tikv.pd_api import PdApi, PdRegion, StoreInfo, until_pd
 from quorumquake.harness.config.deployment import Labels
+from quorumquake.harness.config.docker_options import DockerOptions
 
 _SPREAD_S: Final = 60.0
 
@@ -19,13 +20,14 @@ def in_zones_of(labels: Labels | None, nodes: Sequence[Node]) -> tuple[Node, ...
     return tuple(Node(node.name, node.role, zones.get(node.name, "")) for node in nodes)
 
 
-async def wait_for_spread(api: PdApi, labels: Labels | None, on_step: OnStep) -> dict[str, Any]:
+async def wait_for_spread(api: PdApi, options: DockerOptions, on_step: OnStep) -> dict[str, Any]:
     """Wait until no move would put the replicas of a region farther apart; return facts for the report.
 
     PD places the first replicas before all stores are up, and moves them later. The user's settings may forbid that,
     so the run begins in any case. ``replicas_in_zones`` counts the regions by what PD shows, such as ``2, 2, 1``.
     """
-    if not labels or not api.location_keys:
+    labels = options.labels
+    if not labels or not api.location_keys or options.sites:  # placement rules decide in two sites
         return {}
     on_step("waiting for PD to spread the replicas by their labels")
 

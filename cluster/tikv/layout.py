@@ -17,7 +17,7 @@ from quorumquake.cluster.tikv.disk_size import with_reserve
 from quorumquake.cluster.tikv.leases import settings_for_tick
 from quorumquake.cluster.tikv.machine_share import without_machine
 from quorumquake.cluster.tikv.settings import laid_over, value_at
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -33,6 +33,7 @@ CONFIG: Final = f"{FOLDER}/config.toml"
 DATA: Final = f"{FOLDER}/data"
 PROGRAMS: Final[Mapping[str, str]] = {"pd": "/pd-server", "tikv": "/tikv-server"}
 MAX_REPLICAS: Final = "replication.max-replicas"  # a setting of PD
+AUTO_SYNC: Final = "dr-auto-sync"  # a replication-mode of PD, and the table of its settings
 
 _OPTION_OF_LAYER: Final = {"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"}
 _FIRST_HOST: Final = 2  # after the addresses of the network and of the host
@@ -199,6 +200,8 @@ def _pd_layer(options: DockerOptions) -> dict[str, Any]:
         layer["keyspace"] = {"pre-alloc": [options.keyspace]}
     if options.replicas:
         layer["replication"] = {"max-replicas": options.replicas}
+    if options.sites:
+        layer["replication-mode"] = {"replication-mode": AUTO_SYNC, AUTO_SYNC: options.sites.settings}
     if SINGLE_CHANGES in (options.small_limits or ""):
         layer["schedule"] = {"enable-joint-consensus": False}
     return layer

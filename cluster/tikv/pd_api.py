@@ -164,6 +164,10 @@ class PdApi:
         self.access = replace(self.access, keyspace=access.keyspace, raw=access.raw, has_preload=access.has_preload)
         self._key_prefix = None if access.keyspace else b""
 
+    def ask_only(self, addresses: Sequence[str]) -> None:
+        """Stop asking the other members, because they are gone for good."""
+        self._addresses = list(addresses)
+
     async def close(self) -> None:
         """Close all connections."""
         await self._client.aclose()
@@ -348,6 +352,10 @@ class PdApi:
         """Make PD elect another leader."""
         await self._ask("POST", "/leader/resign")
 
+    async def transfer_pd_leader(self, member: str) -> None:
+        """Make this member PD's leader."""
+        await self._ask("POST", f"/leader/transfer/{member}")
+
     async def split(self, keys: Sequence[bytes]) -> None:
         """Split regions at these keys."""
         await self.key_prefix()
@@ -454,6 +462,10 @@ class PdApi:
     async def change_rules(self, changes: Sequence[Mapping[str, Any]]) -> None:
         """Add and delete placement rules, all at once; ``action`` is ``add`` or ``del``."""
         await self._ask("POST", "/config/rules/batch", list(changes))
+
+    async def replace_rules(self, rules: Sequence[Mapping[str, Any]]) -> None:
+        """Replace all placement rules by these, which must be in the group ``pd``."""
+        await self._ask("POST", "/config/placement-rule", [{"group_id": "pd", "rules": list(rules)}])
 
     async def _operator(self, order: dict[str, Any]) -> None:
         await self._ask("POST", "/operators", order)

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import re
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final
 
 from quorumquake.cluster.hosts.host import Order, ServerProfile
@@ -148,15 +148,16 @@ async def split_at(api: PdApi, keys: Sequence[bytes]) -> None:
         raise await _failure(api, f"the cluster's regions could not be split within {SPLIT_S:g} s: {where}")
 
 
-async def spread_leaders(api: PdApi, keys: Sequence[bytes]) -> None:
-    """Spread the leaders of the regions of these keys over all stores, as far as PD can do that in time."""
+async def spread_leaders(api: PdApi, keys: Sequence[bytes], among: Collection[int] = ()) -> None:
+    """Spread the leaders of the regions of these keys over all stores, or ``among`` some, as far as PD can in time."""
 
     async def move_leaders() -> int:
         regions = await api.regions()
         ours = [region for region in regions if any(region.contains(api.encode(key)) for key in keys)]
         moves = 0
         for number, region in enumerate(ours):
-            target = region.stores[number % len(region.stores)]
+            stores = [store for store in region.stores if store in among] or region.stores
+            target = stores[number % len(stores)]
             if region.leader != target:
                 moves += 1
                 await api.transfer_leader(region.id, target)

@@ -11,7 +11,7 @@ from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.tikv.layout import ClusterLayout, replicas_of
 from quorumquake.cluster.tikv.placement import ZONES
 from quorumquake.cluster.tikv.store_labels import why_not_replaced
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 
 LEAST_VOTERS: Final = 3  # with fewer, a region does not survive the loss of a store
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from quorumquake.cluster.hosts.host import STOP_S
 from quorumquake.cluster.tikv.layout import store_layers
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 
 QUICK_STOP_S: Final = 10
 

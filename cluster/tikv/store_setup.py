@@ -23,7 +23,7 @@ from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.timers import timers_of
 from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, SHORT_LOG, UNPERSISTED_LIMIT, can_vary, draw_settings
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.small_limits import SINGLE_CHANGES
 from quorumquake.harness.config.toml_file import parse_toml, toml_value
 from quorumquake.harness.core.errors import QuorumquakeError

@@ -14,7 +14,7 @@ import msgspec
 
 from quorumquake.cluster.tikv.layout import PROGRAMS, ClusterLayout
 from quorumquake.cluster.tikv.releases import NUMBERS
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 
 Order = Literal["newer", "older", "same", "unknown"]

@@ -108,7 +108,10 @@ class DrillOptions(Output):
     """What ``quorumquake drill`` has besides the options of a run."""
 
     only: tuple[str, ...] = fault_option(
-        "all", NAMES, "Failures to measure, such as store-dies,pd-dies. [default: all that the cluster can have]"
+        "all",
+        NAMES,
+        "Failures to measure, such as store-dies,pd-dies or disasters. [default: all that the cluster can have, but no"
+        " disaster]",
     )
     repeat: int = option(1, whole_number(1, MOST_REPEATS), "Number of runs, each with the next seed.")
 
@@ -185,7 +188,8 @@ class DriverTestOptions(Output):
 DETAILED_OUTPUT: Final = options_of(DetailedOutput)
 GUARANTEES: Final = options_of(GuaranteeOptions)
 DRILL: Final = options_of(DrillOptions)
-LOAD_OF_DRILL: Final = {name: RUN[name] for name in ("payments", "failure-time", "preload")}
+OF_DISASTERS: Final = {name: RUN[name] for name in ("two-sites", "link-down", "prelude", "flashback", "short-timers")}
+LOAD_OF_DRILL: Final = {name: RUN[name] for name in ("payments", "failure-time", "preload")} | OF_DISASTERS
 # The options that can change the figures of a drill, which ``compare`` names, and all that its runs take.
 SHAPING_A_DRILL: Final = (
     {name: RUN[name] for name in ("cluster", "nodes", "latency", "zones", "round-trips", "client-zone", "api-version")}

@@ -30,6 +30,7 @@ class Deployment(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
         open_labels: the names of labels that the stores get besides PD's location labels. None if the file gives the
             stores their labels itself, as a TiUP topology does.
         notes: a sentence for each way in which this differs from the file.
+        auto_sync: PD's table ``replication-mode.dr-auto-sync``; None unless the file turns that mode on.
     """
 
     file: str
@@ -40,6 +41,7 @@ class Deployment(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
     pd: dict[str, Any] = {}
     open_labels: list[str] | None = None
     notes: list[str] = []
+    auto_sync: dict[str, Any] | None = None
 
     def __str__(self) -> str:
         """The value of ``--topology`` on a command line."""
@@ -69,6 +71,20 @@ class Labels(msgspec.Struct, frozen=True, omit_defaults=True):
     zone_key: str = ""
     zones: dict[str, str] = {}
     are_invented: bool = False
+
+
+class Sites(msgspec.Struct, frozen=True):
+    """The two sites of a new cluster with DR Auto-Sync.
+
+    Attributes:
+        settings: PD's table ``replication-mode.dr-auto-sync``, with the label, the names and the counts of the sites.
+        first: the nodes of the first site. Each of its stores has a voter of every region.
+        second: the other nodes. A store beyond ``dr-replicas`` has learners.
+    """
+
+    settings: dict[str, Any]
+    first: tuple[str, ...]
+    second: tuple[str, ...]
 
 
 def _topology(value: Any) -> Deployment | str:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.harness.config.cluster_choice import NO_CLUSTER, ClusterChoice, parse_cluster
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.option_table import Option
 from quorumquake.harness.config.option_types import OptionType, choice, text, whole_number
 from quorumquake.harness.config.options import (
@@ -20,7 +21,6 @@ from quorumquake.harness.config.options import (
     RUN,
     RUNNING_CODE,
     SERVERS,
-    DockerOptions,
     without_programs,
 )
 from quorumquake.harness.config.toml_file import parse_toml, read_text, read_toml

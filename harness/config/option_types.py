@@ -14,6 +14,7 @@ import msgspec
 
 from quorumquake.harness.config.cluster_choice import CLUSTER_FORMS, checked_cluster
 from quorumquake.harness.config.database_url import DATABASE_URLS, take_password
+from quorumquake.harness.core.disasters import PreludeStep
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import PLACEHOLDER
@@ -112,6 +113,11 @@ def _names(value: Any) -> tuple[str, ...]:
     if "" in names or NONE in names:
         raise ValueError
     return tuple(dict.fromkeys(names))
+
+
+def _prelude(value: Any) -> tuple[str, ...]:
+    steps = tuple(str(part).strip() for part in (value.split(",") if isinstance(value, str) else value))
+    return () if steps == (NONE,) else tuple(step for step in steps if PreludeStep.read(step))
 
 
 def _target(value: str) -> str:
@@ -294,3 +300,4 @@ SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:
 TRACE_URL: Final = OptionType("TEMPLATE", f"an http or https URL that contains {PLACEHOLDER}", _trace_url)
 TARGET: Final = OptionType("URL|asgi:MODULE:APP", "http://HOST:PORT or asgi:MODULE:APP", _target)
 REPORT_OR_FAIL: Final = choice("report", "fail")  # an option of a run with this type belongs to an advisory check
+PRELUDE: Final = OptionType("STEPS", "steps such as cut:async,up:5s,split, or none", _prelude)

@@ -11,8 +11,8 @@ from typing import Any, Final, Literal
 import msgspec
 
 from quorumquake.harness.config.cluster_choice import SIMULATED, ClusterChoice, parse_cluster
-from quorumquake.harness.config.deployment import TOPOLOGY, Deployment, Labels
-from quorumquake.harness.config.image_names import image_name, image_tag
+from quorumquake.harness.config.docker_options import DockerOptions
+from quorumquake.harness.config.image_names import image_tag
 from quorumquake.harness.config.library_facts import Library, LibraryFacts
 from quorumquake.harness.config.option_table import (
     DOCKER,
@@ -25,7 +25,6 @@ from quorumquake.harness.config.option_table import (
     TIKV,
     check_option,
     cluster_option,
-    docker_option,
     fault_option,
     load_option,
     option,
@@ -45,11 +44,11 @@ from quorumquake.harness.config.option_types import (
     NAMES,
     NONE,
     PAIRS,
+    PRELUDE,
     RATE,
     READER,
     REPORT_OR_FAIL,
     ROUND_TRIPS,
-    SUBNET,
     TARGET,
     TRACE_URL,
     VALUE_SIZE,
@@ -60,75 +59,9 @@ from quorumquake.harness.config.option_types import (
     whole_number,
 )
 from quorumquake.harness.config.preload import PRELOAD
-from quorumquake.harness.config.small_limits import LIMIT_NAMES, SMALL_LIMITS
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import SECOND
-
-MOST_MEMBERS: Final = 9  # of PD
-MOST_REPLICAS: Final = 9
-
-
-@dataclass(frozen=True, kw_only=True)
-class DockerOptions:
-    """The servers of a cluster in Docker."""
-
-    topology: Deployment | None = docker_option(  # noqa: RUF009 (it returns a field)
-        None,
-        TOPOLOGY,
-        "TiUP topology or TidbCluster manifest: the cluster gets its version, settings, replicas and labels.",
-        off=None,
-    )
-    pd: int = docker_option(3, whole_number(1, MOST_MEMBERS), "PD members of a cluster in Docker.")
-    kv: int = docker_option(3, whole_number(1, 50), "TiKV stores of a cluster in Docker.")
-    replicas: int | None = docker_option(
-        None, whole_number(1, MOST_REPLICAS), "Replicas of each region. [default: as in --pd-config, else 3]", off=None
-    )
-    tick_ms: int | None = docker_option(
-        None,
-        whole_number(200, 1000),
-        "Raft's tick in milliseconds; elections, leases and faults scale with it. [default: as in the settings]",
-        off=None,
-    )
-    pd_image: str = docker_option("pingcap/pd", image_name("pd-image"), "Image of PD, without a tag.")
-    kv_image: str = docker_option("pingcap/tikv", image_name("kv-image"), "Image of TiKV, without a tag.")
-    # The default stays, because existing gates rely on it.
-    version: str = docker_option(
-        "v8.5.4", image_tag("version"), "Release in Docker: the tag of the images of PD and TiKV."
-    )
-    subnet: str = docker_option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.")
-    pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
-    kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
-    small_limits: str | None = docker_option(
-        None,
-        SMALL_LIMITS,
-        f"Limits of TiKV to make so small that a run meets them: all, or some of {', '.join(LIMIT_NAMES)}.",
-        off=None,
-    )
-    deep: bool = False  # whether the settings of a deep run lie over TiKV's configuration
-    api_v2: bool = False  # whether the settings of API version 2 lie over it
-    api_v1: bool = False  # forces API version 1 if the user's file asks for 2
-    keyspace: str = ""  # one that PD creates besides DEFAULT
-    labels: Labels | None = None  # None: the harness gives the stores none
-    disks: bool = docker_option(False, FLAG, "Give each node its own disk, which the faults of disks need.", off=False)
-    debug_info: str | None = docker_option(
-        None,
-        choice("auto", "keep", "drop"),
-        "Whether the stores load their debug information: it adds line numbers to backtraces, and takes about 2 GB "
-        "in each store of a published image. [default: auto, which drops it if memory is short]",
-        off=None,
-    )
-
-    def files_of(self, role: str) -> str:
-        """Return the names of the user's files with settings for ``pd`` or ``tikv``; empty if ours count."""
-        files = (self.topology and self.topology.file, self.pd_config if role == "pd" else self.kv_config)
-        return " and ".join(filter(None, files))
-
-    @property
-    def kv_layers(self) -> tuple[str, ...]:
-        """The names of the bundled overrides of TiKV's configuration that the options enable. Later ones win."""
-        layers = {"deep": self.deep, "api-v1": self.api_v1, "api-v2": self.api_v2}
-        return tuple(name for name, is_used in layers.items() if is_used)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -175,6 +108,25 @@ class RunOptions:
     )
     failure_time_s: float | None = fault_option(
         None, DURATION, "How long each failure of a drill lasts. [default: long enough for its failover]", off=None
+    )
+    two_sites: bool = fault_option(
+        False, FLAG, "Give a disaster two sites with DR Auto-Sync, without --topology.", needs=DOCKER, off=False
+    )
+    link_down_s: float | None = fault_option(
+        None, DURATION, "How long the link is down before a disaster. [default: 6s]", needs=DOCKER, off=None
+    )
+    prelude: tuple[str, ...] | None = fault_option(
+        None, PRELUDE, "Steps before a disaster; see 'Disasters' in the manual.", needs=DOCKER, off=None
+    )
+    flashback: str | None = fault_option(
+        None,
+        choice("survivors", "pd"),
+        "Whose safe timestamp majority-lost returns to; that of PD is harmful. [default: survivors]",
+        needs=DOCKER,
+        off=None,
+    )
+    short_timers: bool = fault_option(
+        False, FLAG, "Shorten the timers that a disaster and its recovery wait for.", needs=DOCKER, off=False
     )
     time_limit_s: float = load_option("60s", DURATION, "How long load and faults last, by the cluster's clock.")
     concurrency: int = load_option(

@@ -9,6 +9,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.core.disaster_record import DisasterEntry
 from quorumquake.harness.core.record import Record
 
 
@@ -124,5 +125,5 @@ class Skipped(msgspec.Struct, frozen=True, tag="skipped"):
     is_spoilt: bool = False
 
 
-Entry = Begin | Baseline | Regions | Event | Strain | Started | Ended | Skipped
+Entry = Begin | Baseline | Regions | Event | Strain | Started | Ended | Skipped | DisasterEntry
 DRILL: Final = Record[Entry]("drill.jsonl", Entry)

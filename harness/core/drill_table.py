@@ -6,6 +6,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.verdict import Results
 
 DRILL_CHECKER: Final = "drill"
@@ -25,7 +26,7 @@ FAILURES: Final = {
     "rolling-restart": "All servers restart in turn",
     "zone-lost": "A zone is lost",
     "upgrade": "All servers are upgraded",
-}
+} | {name: each.title for name, each in DISASTERS.items()}
 
 
 class Seconds(msgspec.Struct, frozen=True):
@@ -99,6 +100,42 @@ class Second(msgspec.Struct, frozen=True, array_like=True):
     regions_down: int
 
 
+class RunbookStep(msgspec.Struct, frozen=True):
+    """A step of a recovery. ``at`` counts from the disaster; ``source`` is empty unless PingCAP documents the step."""
+
+    at: float
+    took: float
+    what: str
+    command: str = ""
+    source: str = ""
+    error: str = ""
+
+
+class Aftermath(msgspec.Struct, frozen=True):
+    """What a disaster has besides the figures of a row.
+
+    Attributes:
+        promise: what TiKV promised at its moment, as a sentence.
+        source: the address at which TiKV says so.
+        moment: sentences on what came before it.
+        lost_seconds: how long before the disaster the oldest lost transfer was acknowledged.
+        torn: transfers of which the audit found only the debit or only the credit.
+        surplus: by how much the total of the remaining accounts is too high.
+        states: PD's states of DR Auto-Sync, each with its start in seconds since the disaster; then the last look.
+        folder: that of its run, relative to the folder of the drill; empty in the results of the run itself.
+    """
+
+    promise: str
+    source: str = ""
+    moment: list[str] = []
+    lost_seconds: float | None = None
+    torn: Transfers | None = None
+    surplus: int | None = None
+    states: list[tuple[float, str]] = []
+    runbook: list[RunbookStep] = []
+    folder: str = ""
+
+
 class Row(msgspec.Struct, frozen=True):
     """What one failure has cost. Only a ``measured`` row has figures; a figure that is None there is unknown.
 
@@ -113,6 +150,7 @@ class Row(msgspec.Struct, frozen=True):
         service: from the start of the fault until its repair, or until the end of ``down`` if that is later.
         whole_again: from the repair until all replicas had caught up.
         remarks: sentences that must stand beside the figures, such as that the machine was the limit.
+        aftermath: unset unless the failure is a disaster that took place. An unknown row can have it too.
     """
 
     failure: str
@@ -130,6 +168,7 @@ class Row(msgspec.Struct, frozen=True):
     steps: list[Step] = []
     curve: list[Second] = []
     remarks: list[str] = []
+    aftermath: Aftermath | msgspec.UnsetType = msgspec.UNSET
 
 
 class Table(msgspec.Struct, frozen=True):

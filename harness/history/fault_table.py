@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from quorumquake.harness.core.disasters import DISASTER, SITE_LINK
 from quorumquake.harness.core.op import STORM, UPGRADE
 from quorumquake.harness.history.fault_rows import KindRow, NemesisRow, Setup
 from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS
@@ -195,6 +196,8 @@ OUTAGE_KINDS: Final = tuple(kind.name for kind in _NEMESES[OUTAGE].kinds)
 _KINDS: Final = {kind.name: kind for row in TABLE for kind in row.kinds} | {
     UPGRADE: KindRow(UPGRADE, "", "{nodes} {was} upgraded {span}"),  # a history records its steps like faults
     STORM: KindRow(STORM, "", "Each range changed under its own faults of Raft messages {span}"),
+    DISASTER: KindRow(DISASTER, "", "{nodes} {was} lost {start}", is_grave=True),
+    SITE_LINK: KindRow(SITE_LINK, "", _CUT_OFF),
 }
 
 

@@ -88,7 +88,7 @@ class FailureSummary(msgspec.Struct, frozen=True):
 
 
 class Repeat(msgspec.Struct, frozen=True):
-    """One run of a drill.
+    """The run of one seed. With disasters a seed has several runs: this is the worst one, with the table of all.
 
     Attributes:
         folder: its run folder, relative to ``DrillResult.folder``; empty if it did not begin.
@@ -98,6 +98,7 @@ class Repeat(msgspec.Struct, frozen=True):
         table: None if the run ended without one.
         warnings: whatever else qualifies the verdict, each as a sentence.
         assumed: what a valid verdict assumes or leaves unchecked, each as a phrase. The headline names it.
+        further: the other runs of this seed.
     """
 
     seed: int
@@ -111,6 +112,12 @@ class Repeat(msgspec.Struct, frozen=True):
     warnings: list[str] = []
     took_s: float = 0.0
     assumed: list[str] = []
+    further: list[Repeat] = []
+
+    @property
+    def runs(self) -> list[Repeat]:
+        """All runs of this seed."""
+        return [self, *self.further]
 
 
 class LimitOutcome(msgspec.Struct, frozen=True):

@@ -25,9 +25,10 @@ from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.option_table import RUNNING
 from quorumquake.harness.config.option_types import MIXED, NONE
-from quorumquake.harness.config.options import UNNAMED_HOSTS, DockerOptions, RunOptions
+from quorumquake.harness.config.options import UNNAMED_HOSTS, RunOptions
 from quorumquake.harness.config.preload import Preload
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload

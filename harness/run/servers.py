@@ -5,7 +5,9 @@ from __future__ import annotations
 import dataclasses
 import functools
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
+
+from msgspec.structs import replace
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
@@ -22,11 +24,15 @@ from quorumquake.cluster.tikv.store_labels import (
 )
 from quorumquake.cluster.tikv.store_setup import RunNeeds
 from quorumquake.cluster.tikv.topology.resize import resize
-from quorumquake.harness.config.deployment import Deployment, Labels
+from quorumquake.cluster.tikv.topology.sites import USUAL_SETTINGS, USUAL_SIZES, only_sites, sites_of, with_usual_sites
+from quorumquake.harness.config.deployment import Deployment, Labels, Server
+from quorumquake.harness.config.docker_options import MOST_REPLICAS, DockerOptions
 from quorumquake.harness.config.given_options import cluster_in, docker_options, read_settings, run_fields
 from quorumquake.harness.config.image_names import TAG
-from quorumquake.harness.config.options import MOST_REPLICAS, DockerOptions
+from quorumquake.harness.core.disasters import disaster_among
 from quorumquake.harness.core.errors import UsageError
+
+_SHORT_WAIT: Final = {"wait-store-timeout": "10s"}  # of --short-timers
 
 
 def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
@@ -37,8 +43,33 @@ def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str
     """
     if not cluster_in({**file, **typed}).new_servers:
         return run_fields(typed, file)
+    has_sites = _needs_sites({**file, **typed})
+    if has_sites and not {**file, **typed}.get("topology"):
+        file = {**USUAL_SIZES, **file}
     fields = run_fields({**typed, **options_of_topology(typed, file)}, file)
-    return fields | {"docker": _completed(fields["docker"], fields["zones"])}
+    servers = _completed(fields["docker"], fields["zones"])
+    return fields | {"docker": _in_sites(servers, fields) if has_sites else servers}
+
+
+def _needs_sites(chosen: Mapping[str, Any]) -> bool:
+    disaster = disaster_among(chosen.get("drill"))
+    return disaster is not None and disaster.needs_sites
+
+
+def _in_sites(servers: DockerOptions, fields: Mapping[str, Any]) -> DockerOptions:
+    """Return the options with the two sites of DR Auto-Sync, from ``--topology`` or ``--two-sites``."""
+    topology = servers.topology
+    if bool(topology) == fields["two_sites"]:
+        raise UsageError("the loss of a site needs either --topology with DR Auto-Sync, or --two-sites")
+    if fields["zones"] or (not topology and (servers.kv, servers.replicas) != tuple(USUAL_SIZES.values())):
+        raise UsageError("DR Auto-Sync decides where the stores and replicas are: omit --zones, --kv and --replicas")
+    labels = (servers.labels or Labels({})) if topology else with_usual_sites(servers.labels)
+    settings = {
+        **((topology and topology.auto_sync) or USUAL_SETTINGS),
+        **(_SHORT_WAIT if fields["short_timers"] else {}),
+    }
+    sites = sites_of(settings, labels, topology.members if topology else [Server()] * servers.pd)
+    return dataclasses.replace(servers, labels=replace(labels, zone_key="", zones={}), sites=sites)
 
 
 def servers_of(typed: Mapping[str, Any], file: Mapping[str, Any]) -> DockerOptions:
@@ -70,7 +101,8 @@ def options_of_topology(typed: Mapping[str, Any], file: Mapping[str, Any]) -> di
     if not chosen.get("topology"):
         return {"topology": None} if "topology" in chosen else {}
     pd_config = read_settings(chosen["pd-config"]) if chosen.get("pd-config") else {}
-    deployment, options = resize(chosen["topology"], chosen, pd_config, Machine.this())
+    whole = only_sites(chosen["topology"]) if _needs_sites(chosen) else chosen["topology"]
+    deployment, options = resize(whole, chosen, pd_config, Machine.this())
     return {**options, "topology": deployment}
 
 

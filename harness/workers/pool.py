@@ -146,10 +146,8 @@ class WorkerPool:
         Raises:
             EnvironmentFailure: they do not start.
         """
-        self._forker = ForkServer(
-            msgspec.structs.replace(self._job, addresses=addresses, routes=routes, recipe=recipe, access=access),
-            self._log,
-        )
+        self._job = msgspec.structs.replace(self._job, addresses=addresses, routes=routes, recipe=recipe, access=access)
+        self._forker = ForkServer(self._job, self._log)
         processes = client_processes("" if recipe else self._job.client, self._busy_clients)
         self._connections = [self._connect({}, 0) for _ in range(processes)]
         try:
@@ -159,6 +157,19 @@ class WorkerPool:
         except TimeoutError:
             raise EnvironmentFailure(f"the client processes were not ready within {START_S:g} s") from None
         self._start_task(self._watch())
+
+    async def restart(self, addresses: tuple[str, ...]) -> None:
+        """Kill all client processes, and wait until they are gone. Their successors connect to these addresses."""
+        assert self._forker is not None
+        self._job = msgspec.structs.replace(self._job, addresses=addresses)
+        old, self._forker = self._forker, ForkServer(self._job, self._log)
+        connections = self._alive()
+        for connection in connections:
+            connection.kill(CLIENT_KILLED)
+        try:
+            await all_of(map(_is_gone, connections))
+        finally:
+            old.close()
 
     async def _ready(self, place: int) -> None:
         while not self._connections[place].is_lost:
@@ -226,7 +237,7 @@ class WorkerPool:
         return self.clock
 
     async def call(self, what: str) -> None:
-        """Let a client process ``probe`` the cluster or ``setup`` the workload.
+        """Let a client process ``probe`` the cluster, or call ``setup`` or ``reopen`` of the workload.
 
         Raises:
             EnvironmentFailure: that failed.

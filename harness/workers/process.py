@@ -45,6 +45,7 @@ HEARTBEAT_S: Final = 0.04  # between two reports while operations are running
 SPARE_S: Final = 1.0  # of an operation's time, for what it does outside its transaction
 PROBE_RETRIES: Final = 3  # a library may give up at once while a leader changes
 PD_S: Final = 2.0  # for a member of PD to report the safe point
+_OF_RUN: Final = ("probe", "setup", "reopen")  # the last two are methods of the workload
 _OF_REQUEST_FAULTS: Final = ("disturb_requests", "drain_requests", "hold_requests")
 
 
@@ -157,7 +158,7 @@ class ClientProcess(Framed):
         elif isinstance(command, messages.AnnounceCommits):
             self._announces_commits = command.on
         elif isinstance(command, messages.RemoteCall):
-            self._start_task(self._call(command) if command.what in ("probe", "setup") else self._ask(command))
+            self._start_task(self._call(command) if command.what in _OF_RUN else self._ask(command))
         elif isinstance(command, messages.Shutdown):
             self._start_task(self._stop())
 
@@ -217,7 +218,7 @@ class ClientProcess(Framed):
                 await probe(store, self._job.addresses)
                 await self._probe_driver()
             else:
-                await self._workload.setup(wrapped_store(self._wrappers, store))
+                await getattr(self._workload, call.what)(wrapped_store(self._wrappers, store))
             await store.close()
         except Exception as error:  # noqa: BLE001 (the harness raises it)
             failure = explain(error, self._workload)

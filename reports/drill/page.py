@@ -30,7 +30,7 @@ def render_drill(result: DrillResult) -> str:
     sentences = [loss_sentence(result.repeats), outage_sentence(table.lines), coverage_sentence(table.lines)]
     # A drill can fail without a loss, and then "nothing was lost" must not be the heading.
     title = sentences.pop(0) if result.code == ExitCode.VALID else result.headline
-    repeats = {"repeats": count(len(result.repeats), "run")}
+    repeats = {"repeats": count(sum(len(each.runs) for each in result.repeats), "run")}
     return render_page(
         "drill",
         title,

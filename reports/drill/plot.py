@@ -8,10 +8,12 @@ from typing import Any, Final
 
 from markupsafe import Markup
 
+from quorumquake.harness.core.disasters import STRICT_STATES
 from quorumquake.harness.core.drill_table import Row
 from quorumquake.reports import plots
 
 _WIDTH: Final = 5.0  # inches; it fits a phone, and half a page
+_PER_LETTER: Final = 0.016  # of the width
 _DECADES: Final = {0.001: "1 ms", 0.01: "10 ms", 0.1: "0.1 s", 1: "1 s", 10: "10 s", 100: "100 s"}
 
 
@@ -19,7 +21,10 @@ def row_plot(name: str, row: Row) -> Markup:
     """Return an SVG figure of a row that has a curve. ``name`` must be unique on the page."""
     edges = [*(each.at for each in row.curve), row.curve[-1].at + 1]
 
-    def draw(succeeded: Any, slowest: Any) -> None:
+    states = row.aftermath.states if row.aftermath else []
+
+    def draw(*all_axes: Any) -> None:
+        *of_states, succeeded, slowest = all_axes
         _draw_succeeded(succeeded, row, edges)
         _draw_slowest(slowest, row, edges)
         for axes in (succeeded, slowest):
@@ -27,11 +32,26 @@ def row_plot(name: str, row: Row) -> Markup:
             if row.lasted:
                 axes.axvspan(0, row.lasted, color=plots.BAND, alpha=0.2, linewidth=0, zorder=0)
         succeeded.set_xticks([])
+        for axes in of_states:
+            _draw_states(axes, states, edges)
         slowest.locator_params(axis="x", nbins=7, integer=True)
         slowest.set_xlabel("seconds since the fault began (shaded: the fault)", fontsize=9.5)
 
     title = "The payments that succeeded and their latency, for each second around the fault"
-    return plots.figure_of(name, title, [0.9, 0.9], draw, _WIDTH)
+    return plots.figure_of(name, title, [0.2, 0.9, 0.9] if states else [0.9, 0.9], draw, _WIDTH)
+
+
+def _draw_states(axes: Any, states: list[tuple[float, str]], edges: list[int]) -> None:
+    """Draw a bar for each state. PD has none after a forced recovery, so the last look ends the last bar."""
+    axes.set_title("PD's state of DR Auto-Sync")
+    for (begin, state), (end, _) in pairwise(states):
+        left, right = max(begin, edges[0]), min(end, edges[-1])
+        if left < right:
+            color = plots.OKAY if state in STRICT_STATES else plots.BAND
+            axes.broken_barh([(left, right - left)], (0, 1), facecolor=color, alpha=0.3, edgecolor="white")
+            if right - left > _PER_LETTER * len(state) * (edges[-1] - edges[0]):
+                axes.text((left + right) / 2, 0.45, state, ha="center", va="center", fontsize=8.5)
+    axes.set(xlim=(edges[0], edges[-1]), ylim=(0, 1), xticks=[], yticks=[])
 
 
 def _draw_succeeded(axes: Any, row: Row, edges: list[int]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
@@ -20,6 +21,7 @@ from quorumquake.reports.drill.lines import (
     lines_of,
     load_words,
 )
+from quorumquake.reports.drill.reconciliation import RECONCILIATION
 from quorumquake.reports.first_screen import fit
 from quorumquake.reports.text_page import Page
 
@@ -52,6 +54,9 @@ def drill_screen(result: DrillResult) -> str:
     _add_verdicts(page, result)
     _add_remarks(page, result, lines)
     add_entry(page, "tested", "; ".join(filter(None, (result.tested, load_words(result.repeats).get("load")))))
+    for aftermath in (row.aftermath for line in lines for row in line.rows[:1] if row.lost and row.lost.count):
+        if aftermath:
+            page.verbatim("losses", str(Path(result.folder, aftermath.folder, RECONCILIATION)))
     page.verbatim("page", result.page)
     return page.text().rstrip("\n")
 

@@ -17,6 +17,7 @@ _TEMPLATE: Final = """
 <style>{% include "drill.css" %}</style>
 {% for remark in remarks %}<div class="note"><b>Note.</b> {{ remark }}</div>{% endfor %}
 {{ drill.table(table) }}
+{{ drill.disasters(table) }}
 <h3>What the columns mean</h3>
 {{ drill.meanings(table) }}
 {{ drill.appendix(table) }}

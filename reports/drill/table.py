@@ -6,9 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from quorumquake.harness.core.drill_table import Aftermath, Row
 from quorumquake.harness.outcomes.drill import FailureSummary, Repeat
 from quorumquake.reports.drill.detail import Detail, detail_of
 from quorumquake.reports.drill.lines import Line, lines_of
+from quorumquake.reports.drill.reconciliation import RECONCILIATION
 
 # By the keys of ``COLUMNS``: the heading, the term of the field, and the meaning in plain words.
 HEADS: Final = {
@@ -47,6 +49,18 @@ class ShownTable:
     remarks: list[str]
     runs: int
     heads = HEADS
+    reconciliation = RECONCILIATION
+
+    @property
+    def disasters(self) -> list[tuple[str, Aftermath]]:
+        """The title of each disaster that took place, with the aftermath of its worst run."""
+        struck = [(line.title, [row for row in line.rows if row.aftermath]) for line in self.lines]
+        worst = [(title, max(rows, key=_harm).aftermath) for title, rows in struck if rows]
+        return [(title, aftermath) for title, aftermath in worst if aftermath]
+
+
+def _harm(row: Row) -> tuple[bool, int]:
+    return row.state != "measured", row.lost.count if row.lost else 0
 
 
 def shown_table(repeats: Sequence[Repeat], failures: Sequence[FailureSummary]) -> ShownTable:

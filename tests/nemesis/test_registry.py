@@ -22,7 +22,7 @@ from quorumquake.cluster.assumed_docker import AssumedDockerCluster
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.nemesis.registry import FAULTS, NEMESES, beyond_assumptions, expand, select

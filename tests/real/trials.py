@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import msgspec
 
 from quorumquake.cluster.tikv.layout import ClusterLayout
+from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Results
 from tests.real.campaigns import API_V2, BackupGate, Fuzz, Guarantees, RequestsReport, Search, unpacked
@@ -262,6 +263,17 @@ TRIALS = {
         "log-backup-missing-write",
         (disks,),
         is_finding=True,
+    ),
+    **{
+        name: Run(
+            f"quorumquake run payments --cluster docker --drill {name} --short-timers --seed 1"
+            + " --two-sites" * disaster.needs_sites,
+            needs=(disks,),
+        )
+        for name, disaster in DISASTERS.items()
+    },
+    "early-sync": Run(
+        f"quorumquake run --scenario {_EXAMPLES}/early-sync.toml", ExitCode.ANOMALY, "lost-in-sync", is_finding=True
     ),
     "pd-power-loss": Run(
         "quorumquake run register --cluster docker --nemesis power-loss --seed 95 --time-limit 30",

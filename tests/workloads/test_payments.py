@@ -281,3 +281,14 @@ def test_the_clients_follow_from_the_rate_and_the_deadline():
 def test_wrong_options_are_refused(workload, workload_options, options, hint):
     with pytest.raises(UsageError, match=hint):
         plan_run(make_spec(workload, workload_options, **options))
+
+
+@pytest.mark.parametrize(("accounts", "regions"), [(2000, 20), (29, 7), (4, 1)])
+def test_each_half_of_the_accounts_reaches_all_regions_and_avoids_the_other_half(accounts, regions):
+    whole = Rounds(accounts, regions)
+    for parity in (0, 1):
+        half = whole.half(parity)
+        pairs = [half.accounts(number) for number in range(2 * accounts)]
+        pairs += [(first, half.opposite(first)) for first, _ in pairs]
+        assert all(first != second for first, second in pairs)
+        assert {account for pair in pairs for account in pair} == set(range(parity, accounts, 2))

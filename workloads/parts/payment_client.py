@@ -91,6 +91,8 @@ class PaymentClient(BankClient):
 
         The result has the ``accounts`` that the page covers, their records, the ``evidence``, and the start of the
         ``next`` page, which is None after the last key. Keys in the history lack the prefix of the run.
+
+        If the value has ``closed``, the even accounts go there instead, each with its balance.
         """
         layout = self._layout
         ts = value["ts"] = value.get("ts") or await self.store.current_timestamp()
@@ -108,6 +110,10 @@ class PaymentClient(BankClient):
                 value.setdefault("strange", []).append(name.decode("latin-1"))
         self._note_read(value, records)
         value["accounts"] = list(range(bisect_left(layout.keys, start), bisect_left(layout.keys, end)))
+        if "closed" in value:
+            value["closed"] = [record[:2] for record in value["read"] if record[0] % 2 == 0]
+            value["read"] = [record for record in value["read"] if record[0] % 2]
+            value["accounts"] = [account for account in value["accounts"] if account % 2]
         value["evidence"] = evidence
         value["next"] = None if end == layout.end else end.removeprefix(layout.start).decode("latin-1")
 

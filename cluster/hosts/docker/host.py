@@ -259,17 +259,18 @@ class DockerHost:
     def _labels(self, part: str) -> dict[str, str]:
         return {CLUSTER: self._cluster, NODE: self.name, ROLE: self.role, PART: part}
 
-    async def replace(self, image: str) -> None:
-        """Replace the container of a stopped server by one of this image. Harmless if it has that already.
+    async def replace(self, image: str, command: Sequence[str] = ()) -> None:
+        """Give a stopped server a container with this image, and perhaps this command. Harmless if it has both already.
 
         The log of the old container is lost.
         """
-        await self._engine.call(self._replace, image)
+        await self._engine.call(self._replace, image, command or self._spec.command)
 
-    def _replace(self, image: str) -> None:
+    def _replace(self, image: str, command: Sequence[str]) -> None:
         api = self._engine.api
         old = f"{self._server}-old"
-        if image != self.image:
+        if image != self.image or command != self._spec.command:
+            self._spec = msgspec.structs.replace(self._spec, command=command)
             api.rename(self._server, old)
             try:
                 self._create_server(image, old)

@@ -17,8 +17,9 @@ from quorumquake.cluster.tikv.machine_share import Machine, Share, shrunk
 from quorumquake.cluster.tikv.settings import as_lines, each_setting, laid_over, table_with, value_at
 from quorumquake.cluster.tikv.store_labels import labels_beside, location_keys
 from quorumquake.harness.config.deployment import Deployment, Server
+from quorumquake.harness.config.docker_options import MOST_MEMBERS
 from quorumquake.harness.config.image_names import TAG
-from quorumquake.harness.config.options import MOST_MEMBERS, SERVERS
+from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import count, printable
 

@@ -52,31 +52,33 @@ def drill(typed: Mapping[str, Any], limits: Sequence[str], junit_file: Path | No
     as_text = typed.get("format") != "json"
     with without_engine(say) if dry_run else nullcontext():
         planned = PlannedDrill(typed, [DrillLimit.read(text) for text in limits])
-        plan = plan_run(planned.first)  # a mistake in the options is reported once, not by every run
-    _announce(planned, plan)
+        plans = list(map(plan_run, planned.parts))  # a mistake in the options is reported once, not by every run
+    _announce(planned, plans)
     if dry_run:
-        show(f"# {plan.spec.command_line()}\n{plan.schedule.describe()}" if as_text else as_json(plan.schedule))
+        for plan in plans:
+            show(f"# {plan.spec.command_line()}\n{plan.schedule.describe()}" if as_text else as_json(plan.schedule))
         return ExitCode.VALID
     planned.open_folder()
-    outcomes = _simulate(planned) if plan.spec.simulated else _run_in_turn(planned)
+    outcomes = _simulate(planned) if planned.first.simulated else _run_in_turn(planned)
     result = planned.conclude(outcomes)
     code = write_for_ci(outcomes | {planned.name: as_outcome(result)}, junit_file, result.code)
     show(drill_screen(result) if as_text else as_json(result))
     return code
 
 
-def _announce(planned: PlannedDrill, plan: Plan) -> None:
-    spec, rows = plan.spec, plan.schedule.drill
-    assert rows is not None
-    if kubernetes := facilities_of(plan.cluster).kubernetes:
+def _announce(planned: PlannedDrill, plans: Sequence[Plan]) -> None:
+    spec = planned.first
+    drills = [plan.schedule.drill for plan in plans if plan.schedule.drill]
+    if kubernetes := facilities_of(plans[0].cluster).kubernetes:
         say(kubernetes.whereabouts())
-    repeats = f", {count(len(planned.specs), 'repeat')}" if len(planned.specs) > 1 else ""
-    minutes = "" if spec.simulated else f", about {math.ceil(len(planned.specs) * rows.expected_ns / SECOND / 60)} min"
+    repeats = f", {count(planned.repeats, 'repeat')}" if planned.repeats > 1 else ""
+    expected_ns = planned.repeats * sum(each.expected_ns for each in drills)
+    minutes = "" if spec.simulated else f", about {math.ceil(expected_ns / SECOND / 60)} min"
     say(f"drill{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}{repeats}{minutes}")
-    for note in plan.notes:
+    for note in dict.fromkeys(note for plan in plans for note in plan.notes):
         say(note)
-    announce_notes([plan.cluster], [spec])
-    possible = [row.name for row in rows.rows if not row.why_not]
+    announce_notes([plan.cluster for plan in plans], planned.parts)
+    possible = [row.name for each in drills for row in each.rows if not row.why_not]
     for limit in planned.limits:
         if limit.failure and limit.failure not in possible:
             say(f"warning: the limit {limit.text!r} will be unknown, because {limit.failure} does not run")
@@ -97,7 +99,8 @@ def _run_in_turn(planned: PlannedDrill) -> dict[str, RunOutcome]:
             outcome = outcomes[name] = run_trials({name: trial}, executor, lambda *_: None)[name]
             if outcome.code == ExitCode.INTERRUPTED or number == len(outcomes):
                 break
-            say(f"repeat {number} of {len(outcomes)} took {length(round(outcome.took_s * SECOND))}: {outcome.verdict}")
+            which = f"{'run' if planned.parts[1:] else 'repeat'} {number} of {len(outcomes)}"
+            say(f"{which} took {length(round(outcome.took_s * SECOND))}: {outcome.verdict}")
             if not spec.cluster_choice.new_servers and not _is_left_sound(outcome):
                 say("no further repeat begins, because this one may have left the cluster unwell")
                 return dict(list(outcomes.items())[:number])

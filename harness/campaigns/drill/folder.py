@@ -57,23 +57,28 @@ def repeat_of(seed: int, outcome: RunOutcome, folder: Path) -> Repeat:
 
 
 def result_of(
-    spec: RunSpec, repeats: Sequence[Repeat], page: Path, limits: Sequence[DrillLimit], of_files: Mapping[str, str]
+    specs: Sequence[RunSpec],
+    repeats: Sequence[Repeat],
+    page: Path,
+    limits: Sequence[DrillLimit],
+    of_files: Mapping[str, str],
 ) -> DrillResult:
     """Sum up the repeats of a drill, and judge its limits.
 
     Args:
-        spec: that of any repeat.
+        specs: those of the runs of any repeat.
         repeats: at least one.
         page: where the page will be. The folders of the repeats are relative to its folder.
         limits: what each repeat must keep.
         of_files: the settings in the user's files for the servers.
     """
-    named = named_in(spec)
+    spec = specs[0]
+    named = [name for each in specs for name in named_in(each)]
     rows = summarise(repeats, named)
     judged = [each.judge(repeats, rows, named) for each in limits]
     where = tested_cluster(spec.cluster)
     code, words = verdict_of_drill(repeats, rows, judged, named, where)
-    runs = [RunFolder(page.parent / each.folder) for each in repeats if each.folder]
+    runs = [RunFolder(page.parent / each.folder) for repeat in repeats for each in repeat.runs if each.folder]
     return DrillResult(
         code=code,
         headline=words,
@@ -85,7 +90,9 @@ def result_of(
         rows=rows,
         limits=judged,
         facts=merged_facts(run_facts(run) | _recorded_facts(run) for run in runs),
-        settings=_options_of(spec) | dict(of_files) | _recorded_settings(runs),
+        settings={name: value for each in specs[::-1] for name, value in _options_of(each).items()}
+        | dict(of_files)
+        | _recorded_settings(runs),
         named=named,
     )
 
@@ -163,7 +170,7 @@ def read_drill(path: Path) -> DrillResult:
         return msgspec.structs.replace(stored, folder=str(folder), page=str(folder / REPORT))
     run = RunFolder(folder)
     spec = read_spec(run)
-    return result_of(spec, [repeat_of(spec.seed, _stored_outcome(run), folder)], folder / DRILL_PAGE, (), {})
+    return result_of([spec], [repeat_of(spec.seed, _stored_outcome(run), folder)], folder / DRILL_PAGE, (), {})
 
 
 def _stored_outcome(run: RunFolder) -> RunOutcome:

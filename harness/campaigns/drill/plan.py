@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
 import secrets
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -12,8 +13,10 @@ from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.drill.folder import repeat_of, result_of, settings_in_files
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
+from quorumquake.harness.campaigns.drill.parts import joined, parts_of
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
+from quorumquake.harness.core.disasters import ALL_DISASTERS
 from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, worst_code
 from quorumquake.harness.core.text import count
@@ -37,7 +40,9 @@ class PlannedDrill:
 
     Attributes:
         name: its name among the outcomes of a gate.
-        specs: the run of each repeat, by its name.
+        specs: the runs of all repeats, by their names.
+        parts: the runs of the first repeat. Each disaster has one of its own.
+        repeats: their number.
 
     Raises:
         UsageError: a name or a value is wrong.
@@ -47,16 +52,22 @@ class PlannedDrill:
         failures = options.get("only", (ALL,))
         if not failures:
             raise UsageError("a drill needs at least one failure; leave out `only` for the default list")
-        require_names("failure", failures, [*FAILURES, ALL])
-        of_runs = {name: value for name, value in options.items() if name in OF_DRILLS_RUNS} | {"drill": failures}
+        require_names("failure", failures, [*FAILURES, ALL, ALL_DISASTERS])
+        of_runs = {name: value for name, value in options.items() if name in OF_DRILLS_RUNS}
         seed = of_runs.setdefault("seed", secrets.randbits(32))
         self.name = ", ".join(filter(None, ("drill", release)))
         self.limits = limits
+        self.repeats: int = options.get("repeat", 1)
+        parts = parts_of(failures, of_runs)
         self.specs = {
-            f"{self.name}, seed {each}": spec_of(WORKLOAD, of_runs | {"seed": each}, {})
-            for each in range(seed, seed + options.get("repeat", 1))
+            ", ".join((self.name, *(part["drill"] if parts[1:] else ()), f"seed {each}")): spec_of(
+                WORKLOAD, part | {"seed": each}, {}
+            )
+            for each in range(seed, seed + self.repeats)
+            for part in parts
         }
-        self.first = next(iter(self.specs.values()))
+        self.parts = list(self.specs.values())[: len(parts)]
+        self.first = self.parts[0]
         self._of_files = settings_in_files(self.first)
         self._folder = Path()
 
@@ -70,9 +81,11 @@ class PlannedDrill:
         """Judge the repeats that are among these outcomes, and write ``drill.json`` and the page."""
         ended = [(spec.seed, outcomes[name]) for name, spec in self.specs.items() if name in outcomes]
         begun = [(seed, each) for seed, each in ended if each.folder or each.code != ExitCode.INTERRUPTED]
-        repeats = [repeat_of(seed, outcome, self._folder) for seed, outcome in begun or ended[:1]]
-        result = result_of(self.first, repeats, self._folder / REPORT, self.limits, self._of_files)
-        done = f"{len(begun)} of {count(len(self.specs), 'repeat')}"
+        runs = [repeat_of(seed, outcome, self._folder) for seed, outcome in begun or ended[:1]]
+        planned = [part.drill or () for part in self.parts]
+        repeats = [joined(list(own), planned) for _, own in itertools.groupby(runs, lambda run: run.seed)]
+        result = result_of(self.parts, repeats, self._folder / REPORT, self.limits, self._of_files)
+        done = f"{len(begun)} of {count(len(self.specs), 'run' if self.parts[1:] else 'repeat')}"
         if len(begun) < len(ended) and worst_code([result.code, ExitCode.INTERRUPTED]) == ExitCode.INTERRUPTED:
             result = replace(result, code=ExitCode.INTERRUPTED, headline=f"The drill was interrupted; {done} began")
         elif len(begun) < len(self.specs):

@@ -15,8 +15,8 @@ from quorumquake.checkers.requests.judge import OF_OTHER
 from quorumquake.cluster.api import OnStep, ignore_step
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.given_options import RESERVED_ADDRESSES
-from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.history.server_exits import ServerExit

@@ -7,6 +7,7 @@ from typing import Final
 from quorumquake.harness.campaigns.rounds.sort import Sort
 from quorumquake.harness.campaigns.rounds.sorts.added_bank import AddedBank
 from quorumquake.harness.campaigns.rounds.sorts.backups import WithBackups
+from quorumquake.harness.campaigns.rounds.sorts.disasters import Disasters
 from quorumquake.harness.campaigns.rounds.sorts.focused import Focused
 from quorumquake.harness.campaigns.rounds.sorts.follow_up import FollowUp
 from quorumquake.harness.campaigns.rounds.sorts.guided import Guided
@@ -29,6 +30,7 @@ SORTS: Final[tuple[Sort, ...]] = (
     Programs(),
     WithBackups(),
     WithOutage(),
+    Disasters(),
     Guided(),  # the usual sort, which stays the last
 )
 

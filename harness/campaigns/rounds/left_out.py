@@ -85,6 +85,7 @@ TRIGGERS: Final = (
         only_with={"leaks": "fail"},
     ),
     *(Trigger(name, _BACKUPS, _RUNS, {_BACKUPS: (True,)}, {_BACKUPS: False}, theme=_BACKUPS) for name in BACKUP_BUGS),
+    *(Trigger(name, "the loss of the whole cluster", _RUNS, theme="cluster-lost") for name in BACKUP_BUGS),
     Trigger(
         "unprotected-rollback",
         "optimistic transactions in workloads",

@@ -20,7 +20,7 @@ from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
 from quorumquake.harness.campaigns.rounds.deep_run import round_spec
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.ruled_out import describe_ruled_out
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.plan import plan_run

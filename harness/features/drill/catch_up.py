@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from quorumquake.cluster.api.lookout import PD_GROUP, Lookout
+from quorumquake.cluster.api.lookout import PD_GROUP, Lookout, SeenRegion
 from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.features.drill.watch import Watch
@@ -34,6 +34,22 @@ async def find_silent(replicas: Sequence[Replica], lookout: Lookout) -> dict[str
         if all(isinstance(each, str) for each in answers):
             silent[node] = str(answers[0])
     return silent
+
+
+async def lacking_entries(nodes: Collection[str], watch: Watch, lookout: Lookout) -> dict[int, int]:
+    """Return by region how many committed entries no voter among these nodes has. Leave out what is not known."""
+
+    async def count(region: SeenRegion) -> int | None:
+        asked = [region.leader, *(store for store in region.voters if store in nodes)]
+        leader, *own = await asyncio.gather(*(lookout.replica(region.id, store) for store in asked))
+        lasts = [each.last for each in own if isinstance(each, ReplicaState)]
+        if isinstance(leader, str) or leader.role != "leader" or not lasts or len(lasts) < len(own):
+            return None
+        return max(leader.committed - max(lasts), 0)
+
+    regions = watch.regions
+    found = await asyncio.gather(*map(count, regions))
+    return {region.id: entries for region, entries in zip(regions, found, strict=True) if entries is not None}
 
 
 class CatchUp:

@@ -7,6 +7,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.core.disasters import DISASTER, DISASTERS
 from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
 from quorumquake.harness.core.op import UPGRADE
@@ -22,10 +23,11 @@ from quorumquake.nemesis.situation import Topology
 WARM_UP_NS: Final = 10 * SECOND
 SMALLEST_GROUP: Final = 3  # in which one server is a minority
 _BASELINE_S: Final = (10, 30)  # the shortest, for a short --failure-time, and the usual one
-# These three only serve to estimate the length of a drill.
+# These only serve to estimate the length of a drill.
 _RECOVERY_S: Final = 20
 _SLOW_SCORE_S: Final = 75  # for the score of an evicted store to fall
 _RESTART_S: Final = {"simulated": 4, "real": 25}  # for each server
+_DISASTER_S: Final = 150
 
 
 class Failure(NamedTuple):
@@ -72,7 +74,7 @@ TABLE: Final = {
 def chosen_failures(names: Sequence[str], *, has_upgrade: bool) -> list[str]:
     """Return the failures that ``--drill`` asks for, in the order of the rows. Raises UsageError."""
     require_names("failure", names, [ALL, *FAILURES])
-    wanted = {*names, *(FAILURES.keys() - {UPGRADE} if ALL in names else ()), *([UPGRADE] if has_upgrade else ())}
+    wanted = {*names, *(TABLE.keys() - {UPGRADE} if ALL in names else ()), *([UPGRADE] if has_upgrade else ())}
     return [name for name in FAILURES if name in wanted]
 
 
@@ -109,6 +111,10 @@ def plan_drill(names: Sequence[str], cluster: Cluster, topology: Topology, given
     rows = []
     at = WARM_UP_NS + baseline_ns
     for name in names:
+        if name in DISASTERS:
+            rows.append(PlannedFailure(name, DISASTER, at, 0))
+            at += _DISASTER_S * SECOND
+            continue
         failure = TABLE[name]
         lacks = {kind: "" if kind == UPGRADE else why_no_fault(kind, capabilities) for kind in failure.kinds}
         kind = next((kind for kind, lack in lacks.items() if not lack), failure.kinds[-1])

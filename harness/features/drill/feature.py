@@ -4,22 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Mapping
-from typing import Any, cast
+from collections.abc import AsyncIterator, Iterable, Mapping
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from quorumquake.checkers.drill.checker import DrillChecker
+from quorumquake.checkers.drill.disaster.checker import DisasterChecker
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunOptions, RunSpec
-from quorumquake.harness.core.drill_record import DRILL
+from quorumquake.harness.core.disasters import DISASTERS, disaster_among
+from quorumquake.harness.core.drill_record import DRILL, Entry
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.generators import any_of, observed, on_nemesis, unless
-from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
+from quorumquake.harness.core.generators import Modified, NextOp, any_of, later, observed, on_nemesis, unless
+from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section, Workload
 from quorumquake.harness.core.op import DUE, HEAL_ALL, INVOKE, OK, Op
-from quorumquake.harness.core.time import Clock
+from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import CheckCase, Phase, Settings
+from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, Settings
+from quorumquake.harness.features.drill.disaster import options as of_disasters
+from quorumquake.harness.features.drill.disaster.link import Blows
 from quorumquake.harness.features.drill.failures import chosen_failures, needs_disks, plan_drill
 from quorumquake.harness.features.drill.orders import Orders
 from quorumquake.harness.features.drill.rows import Rows
@@ -31,8 +35,14 @@ from quorumquake.harness.recorded_check import RecordedCheck, ServerNeeds
 from quorumquake.nemesis.registry import ALL
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
+from quorumquake.reports.drill.reconciliation import write_reconciliation
 from quorumquake.reports.drill.section import drill_sections
-from quorumquake.workloads.payments import Payments
+from quorumquake.workloads.payments import BALANCE, Payments
+
+if TYPE_CHECKING:
+    from quorumquake.harness.features.drill.disaster.course import Course
+
+_HELD_NS: Final = 50 * MILLISECOND  # between two looks whether the payments may go on
 
 
 class Drill(RecordedCheck):
@@ -46,7 +56,7 @@ class Drill(RecordedCheck):
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
-        return bool(spec.drill) or spec.failure_time_s is not None
+        return bool(spec.drill) or spec.failure_time_s is not None or bool(of_disasters.given_options(spec))
 
     @staticmethod
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
@@ -62,12 +72,13 @@ class Drill(RecordedCheck):
     @staticmethod
     def server_needs(options: RunOptions) -> ServerNeeds:
         wants_disks = any(name == ALL or needs_disks(name) for name in options.drill or ())
-        return ServerNeeds(setups=(Setup.DISKS,) if wants_disks else ())
+        return ServerNeeds(setups=(Setup.DISKS,)) if wants_disks else of_disasters.server_needs(options)
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
         if not spec.drill:
-            raise UsageError("--failure-time is for a drill: use `quorumquake drill`")
+            option = next(iter(of_disasters.given_options(spec)), "--failure-time")
+            raise UsageError(f"{option} is for a drill: use `quorumquake drill`")
         self._names = chosen_failures(spec.drill, has_upgrade=len(spec.releases) > 1)
         if not isinstance(workload, Payments):
             raise UsageError(f"a drill needs the workload {Payments.name}, not {spec.workload}")
@@ -79,6 +90,10 @@ class Drill(RecordedCheck):
             raise UsageError("a drill has its own faults and load: omit --nemesis, and those of a scenario")
         if self.settings.elections is not None:
             raise UsageError("a drill keeps the servers' own settings: omit --deep")
+        of_disasters.refuse(spec, workload)
+
+    def notes(self) -> list[str]:
+        return of_disasters.notes(self.spec)
 
     def meet_cluster(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -96,7 +111,16 @@ class Drill(RecordedCheck):
         self._orders = Orders()
         self._service = ServiceLevel()
         self._rows: asyncio.Task[None] | None = None
+        self._blows = Blows(self._orders)
+        self._disaster: Course | None = None
+        if (name := self._plan.rows[0].name) in DISASTERS:
+            from quorumquake.harness.features.drill.disaster import course  # noqa: PLC0415 (it loads Docker)
+
+            self._disaster = course.Course(run, name, self._blows)
         return True
+
+    def nemesis_ops(self) -> NemesisOps:
+        return self._blows.nemesis_ops() if self._disaster else {}
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
@@ -108,14 +132,28 @@ class Drill(RecordedCheck):
         try:
             with self.run.writer(DRILL) as writer:
                 self._record = writer.add
-                yield
+                async with (
+                    self._disaster.prepared(self._keys, writer.add) if self._disaster else contextlib.nullcontext()
+                ):
+                    yield
         finally:
             await self._lookout.close()
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
         run = self.run
         watch = Watch(self._lookout, len(self._keys), clock, self._record)
-        rows = Rows(run, clock, self._lookout, watch, orders=self._orders, service=self._service, record=self._record)
+        rows = Rows(
+            run,
+            clock,
+            self._lookout,
+            watch,
+            orders=self._orders,
+            service=self._service,
+            record=self._record,
+            disaster=self._disaster,
+        )
+        if self._disaster:
+            self._disaster.follow(clock)
         deadline = {"client.deadline": f"{self._workload.options['deadline']}s"}
         try:
             async with asyncio.TaskGroup() as group:
@@ -132,7 +170,12 @@ class Drill(RecordedCheck):
             self._load = observed(generator, self._note_payment)
         if phase != "main":
             return generator
-        return unless(any_of(self._load, on_nemesis(self._orders)), lambda: bool(self._rows and self._rows.done()))
+        load = Modified(self._load, self._next_payment) if self._disaster else self._load
+        return unless(any_of(load, on_nemesis(self._orders)), lambda: bool(self._rows and self._rows.done()))
+
+    def _next_payment(self, ctx: Context) -> NextOp:
+        is_held = self._disaster is not None and self._disaster.holds_load
+        return later(ctx, ctx.time + _HELD_NS) if is_held else self._load.next(ctx)
 
     def _note_payment(self, op: Op) -> None:
         if op.f == "transfer" and op.type != INVOKE:
@@ -145,8 +188,23 @@ class Drill(RecordedCheck):
     # The check and the report.
 
     def judges(self, case: CheckCase) -> list[Checker]:
-        return [DrillChecker(DRILL.read(case.folder, case.history.attachments), cast("Payments", case.workload))]
+        workload = cast("Payments", case.workload)
+        checkers: list[Checker] = [DrillChecker(_entries(case), workload, BALANCE)]
+        return [*checkers, DisasterChecker(_entries(case), workload, BALANCE)] if self._has_disaster else checkers
+
+    @property
+    def _has_disaster(self) -> bool:
+        return disaster_among(self.spec.drill) is not None
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        if self._has_disaster and case.folder is not None and not case.in_progress:
+            results.warnings += write_reconciliation(case.folder, case.history)
+        return results
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
         return drill_sections(results)
+
+
+def _entries(case: CheckCase) -> Iterable[Entry]:
+    return DRILL.read(case.folder, case.history.attachments)

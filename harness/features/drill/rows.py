@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from quorumquake.cluster.api.lookout import Lookout
 from quorumquake.cluster.facilities import facilities_of
@@ -26,6 +26,9 @@ from quorumquake.nemesis.blast_radius import why_not_on
 from quorumquake.nemesis.drill_plan import DrillPlan, PlannedFailure
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.situation import NotApplicable, Topology
+
+if TYPE_CHECKING:  # it loads Docker
+    from quorumquake.harness.features.drill.disaster.course import Course
 
 _RETRY_NS: Final = 2 * SECOND
 _REPAIRS: Final = 5  # attempts
@@ -57,7 +60,9 @@ class Rows:
         orders: Orders,
         service: ServiceLevel,
         record: Callable[[Entry], None],
+        disaster: Course | None = None,
     ) -> None:
+        self._disaster = disaster
         self._run = run
         self._clock = clock
         self._lookout = lookout
@@ -104,8 +109,11 @@ class Rows:
 
     async def _carry_out_row(self, row: PlannedFailure, title: str, *, is_last: bool) -> str:
         """Carry out a failure and wait. Return why it spoils later rows; raise NotApplicable if it cannot begin."""
-        failure = TABLE[row.name]
         await self._await_rest()
+        if self._disaster:
+            await self._disaster.carry_out(title, self._lookout, self._watch, self._recovery)
+            return ""
+        failure = TABLE[row.name]
         given, nodes = await self._await_target(failure, row.kind)
         duration = duration_ns(failure, self._timers, self._run.features.spec.failure_time_s)
         ids = [next(self._ids) for _ in (nodes if row.kind == UPGRADE else [row])]

@@ -17,7 +17,7 @@ from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.pd_api import MemberInfo, PdRegion, Preloaded, StoreInfo
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import ProgramVersion
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import ServerExit
 

@@ -6,7 +6,7 @@ import pytest
 
 from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.versions import ProgramVersion, check_tags, compare, refuse_downgrade
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import UsageError
 
 LAYOUT = ClusterLayout.of(

@@ -34,4 +34,4 @@ def repeat(*rows, code=ExitCode.VALID, lost=0, payments=20.0, anomalies=()):
 
 def drill(*repeats, limits=(), only="all", **options):
     spec = make_spec("payments", drill=only, seed=1, **options)
-    return result_of(spec, repeats, Path("report.html"), [DrillLimit.read(text) for text in limits], {})
+    return result_of([spec], repeats, Path("report.html"), [DrillLimit.read(text) for text in limits], {})

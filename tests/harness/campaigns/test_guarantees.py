@@ -13,7 +13,7 @@ from quorumquake.cluster.hosts.docker.objects import FoundCluster
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.campaigns import guarantees as command
 from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.nemesis.process_faults import Kill

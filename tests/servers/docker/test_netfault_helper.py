@@ -33,7 +33,7 @@ from quorumquake.cluster.linux.netns import is_privileged
 from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.cli import cluster_commands
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from tests.cluster.linux.namespaces import delay_processes, inside, require
 from tests.support.docker.shell import cleaning

@@ -27,7 +27,7 @@ from quorumquake.cluster.tikv.layout import config_of
 from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.cli.doctor import doctor, examine
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.nemesis.registry import NEMESES
 from tests.support.docker.shell import ROOT, SUBNET

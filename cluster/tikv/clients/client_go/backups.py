@@ -68,6 +68,7 @@ class BackupReply(msgspec.Struct, frozen=True):
     views: list[OfRange] = []
     outcomes: dict[int, int] = {}
     absent: list[int] = []
+    safe_ts: list[int] = []
 
 
 @contextlib.asynccontextmanager

@@ -13,7 +13,7 @@ from quorumquake.cluster.hosts.docker.images import ensure_images
 from quorumquake.cluster.hosts.docker.objects import find_cluster
 from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import layout_of
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 OPTIONS = DockerOptions(pd=1, kv=1, pd_image="pd", kv_image="kv", version="1", subnet="198.18.0.0/24")

@@ -13,7 +13,7 @@ import pytest
 from quorumquake.cluster import tikv_in_docker as module
 from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 
 
 class SlowApi:

@@ -12,7 +12,7 @@ from quorumquake.cluster.hosts.docker.engine import NODE
 from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
-from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 PANIC = '[FATAL] [server.rs:429] ["failed to get timestamp from PD"] [backtrace="0: x"]'

@@ -160,3 +160,17 @@ func TestATransactionThatHoldsItsLockIsNeitherDecidedNorAbsent(t *testing.T) {
 		t.Fatal(answer)
 	}
 }
+
+func TestAnotherProcessFindsTheBackupsAndTheLogInTheirFolder(t *testing.T) {
+	folder := t.TempDir()
+	piece := backupPiece{sum{keys: keys{[]byte("a"), []byte("c\xff")}}, []*brpb.File{{Name: "1_write.sst", Cf: writeFamily, Size_: 9}}}
+	old := &coordinator{setup: setup{Folder: folder}, chain: []backupFiles{{piece}}}
+	if err := old.saveList(t.Context(), nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	flush(t, folder, "first", record("a", 9, "D\x07"), slices.Clone)
+	fresh := &coordinator{setup: setup{Folder: folder}, log: logFiles{folder: folder}}
+	if err := fresh.loadList(t.Context(), nil, nil); err != nil || !reflect.DeepEqual(fresh.chain, old.chain) || len(fresh.log.pieces) != 1 {
+		t.Fatal(err, fresh.chain, fresh.log.pieces)
+	}
+}

@@ -1,5 +1,5 @@
 // Package backups coordinates TiKV's log backup, backups, restores and ingests, as BR and TiDB do. It judges nothing.
-// Its ingests also preload a cluster.
+// Its ingests also preload a cluster, and a drill recovers from disasters with it.
 //
 // It reads one request in JSON from each line, carries them out at the same time, and writes each reply on a line.
 // ../../backups.py is the other end.
@@ -49,6 +49,10 @@ type request struct {
 	Borders  [][]byte `json:"borders"`
 	Rows     rows     `json:"rows"`
 	Replicas int      `json:"replicas"`
+
+	// Of safe timestamps.
+	Stores []string `json:"stores"`
+	Keys   [][]byte `json:"keys"`
 }
 
 type pair struct {
@@ -72,6 +76,7 @@ type reply struct {
 	Outcomes map[uint64]uint64 `json:"outcomes,omitempty"`
 	Absent   []uint64          `json:"absent,omitempty"`
 	Census   *census           `json:"census,omitempty"`
+	SafeTS   []uint64          `json:"safe_ts,omitempty"`
 }
 
 // digest stands for a value. Its CRC also covers the key, so that the checker can derive TiKV's checksums.
@@ -114,6 +119,10 @@ var operations = map[string]func(*coordinator, context.Context, *request, *reply
 	"split":     (*coordinator).splitAndScatter,
 	"fill":      (*coordinator).fill,
 	"count":     (*coordinator).count,
+	"safe-ts":   (*coordinator).safeTimestamps,
+	"flashback": (*coordinator).flashBack,
+	"save":      (*coordinator).saveList,
+	"load":      (*coordinator).loadList,
 }
 
 // Serve answers requests until the input ends. An error is a failure of the harness.

@@ -1,0 +1,94 @@
+"""What the row of a disaster has besides the usual figures: its promise, its losses and its runbook."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+from msgspec.structs import replace
+
+from quorumquake.checkers.drill.disaster.books import Books
+from quorumquake.checkers.drill.disaster.promise import promise_of
+from quorumquake.checkers.drill.disaster.timestamps import timestamps_of
+from quorumquake.checkers.drill.down import Downtime, measure_down
+from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
+from quorumquake.checkers.drill.outages import Outage, Region
+from quorumquake.checkers.drill.record import DrillRecord
+from quorumquake.checkers.payments.audit import Audit
+from quorumquake.harness.core.drill_table import Aftermath, Down, Row, RunbookStep, Transfers
+from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.history import History
+
+_IDS: Final = 100  # that are listed
+_TEXT: Final = 2_000  # characters of a command
+_ONE_MOMENT: Final = "The disaster came at one moment, and another one can cost more."
+
+
+def down_until_recovered(regions: Sequence[Region], times: FailureTimes, patience: int) -> Downtime:
+    """Measure like ``measure_down``, if no payment was tried between the disaster and the end of its recovery."""
+    reopened = times._replace(start=times.repair, effect=times.repair, repair=times.limit, repaired=times.limit)
+    after = measure_down(regions, reopened, patience)
+    last = max([times.repair, *(each.last for each in after.outages)])
+    tried = [region for region in regions if (region.start > last).any()]  # a split may have left a tiny one
+    unseen = (times.end - last) / SECOND if len(tried) < len(regions) else 0.0
+    regions = tried or regions
+    backs = [region.served_after(last) for region in regions]
+    outages = [
+        Outage(times.start, times.start, times.effect, last, back, frozenset([region.number]))
+        for region, back in zip(regions, backs, strict=True)
+    ]
+    whole = outages[0]._replace(back=max(backs), regions=frozenset(region.number for region in regions))
+    length = seconds(last - times.effect, min(whole.back, times.limit) - times.start)
+    down = Down("never" if whole.back > times.limit else "failover", length, len(regions), unseen)
+    return Downtime(down, outages, [whole], times)
+
+
+def with_aftermath(row: Row, history: History, record: DrillRecord, audit: Audit, balance: int) -> Row:
+    """Return the row of a disaster that has struck, with its aftermath and its remarks. It need not be measured."""
+    assert record.struck is not None
+    start = record.started[row.failure].time
+    promise = promise_of(row.failure, record)
+    aftermath = Aftermath(
+        promise.sentence,
+        promise.source,
+        moment=[printable(each, 200) for each in record.struck.moment],
+        states=[
+            ((each.time - start) / SECOND, printable(each.state, 20))
+            for each in (*record.changes_of_state(), *record.states[-1:])
+        ],
+        runbook=[
+            RunbookStep((each.since - start) / SECOND, (each.time - each.since) / SECOND, *texts)
+            for each in record.steps
+            for texts in [[text[:_TEXT] for text in (each.what, each.command, each.source, each.error)]]
+        ],
+    )
+    remarks = [promise.sentence, _ONE_MOMENT]
+    if (recovered := record.recovered) and audit.is_complete:
+        books = Books(history, audit)
+        is_lost = np.isin(audit.ids, audit.lost)
+        is_torn = audit.has_debit != audit.has_credit
+        found = books.balances()
+        aftermath = replace(
+            aftermath,
+            lost_seconds=max(start - int(books.ended[is_lost].min(initial=start)), 0) / SECOND,
+            torn=Transfers(int(is_torn.sum()), int(books.amounts[is_torn].sum()), audit.ids[is_torn][:_IDS].tolist()),
+            surplus=sum(found.values()) - balance * len(found),
+        )
+        remarks[1:1] = _remarks_on(aftermath, sum(account % 2 == 0 for account in recovered.unvouched))
+    timestamps = timestamps_of(history, record)
+    return replace(
+        row, aftermath=aftermath, remarks=[*remarks, *(timestamps.remarks() if timestamps else ()), *row.remarks]
+    )
+
+
+def _remarks_on(aftermath: Aftermath, unvouched: int) -> list[str]:
+    found = []
+    if aftermath.lost_seconds:
+        found.append(f"The oldest lost payment was acknowledged {aftermath.lost_seconds:.1f} s before the disaster.")
+    if (torn := aftermath.torn) and torn.count:
+        found.append(f"The recovery tore {count(torn.count, 'payment')}: the total is off by {aftermath.surplus:+,}.")
+    if unvouched:
+        found.append(f"No survivor could vouch for {count(unvouched, 'account')}, as in a region that PD made empty.")
+    return found

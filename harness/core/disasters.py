@@ -1,0 +1,93 @@
+"""The disasters of a drill, and the steps that can come before one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final, Literal, NamedTuple
+
+DISASTER: Final = "disaster"  # a kind of fault
+SITE_LINK: Final = "site-link"  # another one: the link to the servers that the disaster will spare
+ALL_DISASTERS: Final = "disasters"  # stands for all of them in ``--only``
+
+# PD's states of DR Auto-Sync.
+SYNC: Final = "sync"
+STATES: Final = (SYNC, "async_wait", "async", "sync_recover")
+STRICT_STATES: Final = STATES[:2]  # a write needs both sites
+SMALL_GAP: Final = "small-gap"  # the kind of a loss that came with the gap which TiKV allows for sync
+
+
+class Disaster(NamedTuple):
+    """A failure that needs a cluster of its own.
+
+    Attributes:
+        title: its words in the table.
+        hits: the servers that fail.
+        kills: whether they die. Otherwise they run on, and nothing reaches them.
+    """
+
+    title: str
+    hits: Literal["second site", "first site", "majority", "all"]
+    kills: bool = True
+
+    @property
+    def needs_sites(self) -> bool:
+        """Whether the cluster must have DR Auto-Sync."""
+        return self.hits.endswith("site")
+
+    @property
+    def is_final(self) -> bool:
+        """Whether its servers never return, so that the cluster must be recovered by force."""
+        return self.hits != "second site"
+
+    @property
+    def options(self) -> tuple[str, ...]:
+        """The options of disasters that have an effect on this one."""
+        own = {
+            "second site": ("two-sites",),
+            "first site": ("two-sites", "link-down"),
+            "majority": ("link-down", "flashback"),
+        }
+        return ("prelude", "short-timers", *own.get(self.hits, ()))
+
+
+DISASTERS: Final = {
+    "second-site-lost": Disaster("The second site is lost", "second site"),
+    "second-site-cut-off": Disaster("The second site is cut off", "second site", kills=False),
+    "first-site-lost": Disaster("The first site is lost for good", "first site"),
+    "first-site-cut-off": Disaster("The first site is cut off for good", "first site", kills=False),
+    "majority-lost": Disaster("Most stores are lost for good", "majority"),
+    "cluster-lost": Disaster("The whole cluster is lost", "all"),
+}
+
+
+def disaster_among(failures: Iterable[str] | None) -> Disaster | None:
+    """Return the first disaster among the names of failures; None if there is none."""
+    return next((DISASTERS[name] for name in failures or () if name in DISASTERS), None)
+
+
+LINKS: Final = ("up", "lag", "cut")
+ORDERS: Final = ("split", "merge", "members")
+ACTIONS: Final = (*LINKS, *ORDERS, "rest", "ahead")
+_STEP: Final = re.compile(rf"({'|'.join(ACTIONS)})(?::({'|'.join(STATES)}))?(?::(\d{{1,3}}(?:\.\d{{1,3}})?)s)?")
+
+
+class PreludeStep(NamedTuple):
+    """A step of ``--prelude``: an action, and then a wait.
+
+    Attributes:
+        action: one of ``ACTIONS``.
+        state: the state of PD that ends the wait; empty if none does. If PD is in that state, the step is left out.
+        seconds: the longest wait; None if the text gives none.
+    """
+
+    action: str
+    state: str = ""
+    seconds: float | None = None
+
+    @staticmethod
+    def read(text: str) -> PreludeStep:
+        """Read a step such as ``cut:async``, ``rest:20s`` or ``lag:sync:30s``. Raises ValueError."""
+        if not (found := _STEP.fullmatch(text)):
+            raise ValueError(text)
+        return PreludeStep(found[1], found[2] or "", float(found[3]) if found[3] else None)
