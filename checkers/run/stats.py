@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from quorumquake.checkers.arrays import calls_of, distinct, f_code, grouped
 from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.disasters import DISASTER
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import DUE, READBACK
 from quorumquake.harness.core.time import SECOND
@@ -165,11 +166,34 @@ def _between_successes(history: HistoryLike) -> tuple[Longs, Longs]:
     """
     work = clients_work(history)
     times, kinds = history.time[work], history.type[work]
+    begins, ends = _idle_times(history)
+    is_idle = ~_has_disaster(history, begins, ends)
+    marks = distinct(np.concatenate((times[:1], times[kinds == OK_CODE], begins[is_idle], ends[is_idle], times[-1:])))
+    tried = ~np.isin(marks[:-1], begins[is_idle])
+    return marks[:-1][tried], marks[1:][tried]
+
+
+def _idle_times(history: HistoryLike) -> tuple[Longs, Longs]:
+    work = clients_work(history)
+    times, kinds = history.time[work], history.type[work]
     open_after = np.cumsum(np.where(kinds == INVOKE_CODE, 1, -1))  # the operations under way after each entry
     idle = np.flatnonzero((open_after[:-1] == 0) & (np.diff(times) > NOTABLE_NS))
-    marks = distinct(np.concatenate((times[:1], times[kinds == OK_CODE], times[idle], times[idle + 1], times[-1:])))
-    tried = ~np.isin(marks[:-1], times[idle])
-    return marks[:-1][tried], marks[1:][tried]
+    return times[idle], times[idle + 1]
+
+
+def _has_disaster(history: HistoryLike, begins: Longs, ends: Longs) -> Mask:
+    """Mark the idle times in which the clients waited for a forced recovery. They are outages all the same."""
+    struck = history.time[history.f == f_code(history, f"start-{DISASTER}")]
+    return np.searchsorted(struck, begins) < np.searchsorted(struck, ends)
+
+
+def forced_recoveries(history: HistoryLike) -> list[tuple[int, int]]:
+    """Return the times in which no client ran, because a disaster had killed them."""
+    if f"start-{DISASTER}" not in history.f_names:
+        return []
+    begins, ends = _idle_times(history)
+    is_forced = _has_disaster(history, begins, ends)
+    return list(zip(begins[is_forced].tolist(), ends[is_forced].tolist(), strict=True))
 
 
 def with_causes(spans: Iterable[tuple[int, int]], faults: Sequence[InjectedFault]) -> list[Outage]:

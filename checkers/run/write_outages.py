@@ -19,7 +19,7 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.arrays import calls_of
-from quorumquake.checkers.run.stats import NOTABLE_NS, Stats
+from quorumquake.checkers.run.stats import NOTABLE_NS, Stats, forced_recoveries
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import FAIL, READBACK, SET_UP, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -113,7 +113,8 @@ def writes_by_region(history: History, layout: Layout, *, is_whole: bool = True)
         if regions := layout.regions_of(op):
             for region in (*regions, ALL):
                 served[region].append(at)
-    return [_of_region(region, start, end, tried[region], served[region]) for region in sorted({ALL, *tried, *served})]
+    found = [_of_region(region, start, end, tried[region], served[region]) for region in sorted({ALL, *tried, *served})]
+    return found + [RegionWrites(ALL, [WriteOutage(*span)], []) for span in forced_recoveries(history)]
 
 
 def _are_writes(history: History, invoked: Longs, completed: Longs, layout: Layout) -> Mask:

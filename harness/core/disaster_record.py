@@ -26,7 +26,8 @@ class Apart(msgspec.Struct, frozen=True, tag="apart"):
 
     Attributes:
         since: when the change began.
-        link: with ``lag`` only the stores are cut off from each other, and with ``cut`` all servers.
+        link: with ``lag`` only the stores are cut off from each other, and with ``cut`` all servers. With ``up``,
+            at least some stores reach each other.
     """
 
     time: int

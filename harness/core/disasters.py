@@ -66,7 +66,7 @@ def disaster_among(failures: Iterable[str] | None) -> Disaster | None:
     return next((DISASTERS[name] for name in failures or () if name in DISASTERS), None)
 
 
-LINKS: Final = ("up", "lag", "cut")
+LINKS: Final = ("up", "uneven", "lag", "cut")
 ORDERS: Final = ("split", "merge", "members")
 ACTIONS: Final = (*LINKS, *ORDERS, "rest", "ahead")
 _STEP: Final = re.compile(rf"({'|'.join(ACTIONS)})(?::({'|'.join(STATES)}))?(?::(\d{{1,3}}(?:\.\d{{1,3}})?)s)?")

@@ -63,12 +63,13 @@ class Books:
     def _latest_commit(self) -> Longs:
         """Return the commit timestamp, or else the lowest timestamp at which an operation saw the transfer."""
         history = self._history
-        readers = np.flatnonzero((history.type == OK_CODE) & (history.fields["ts"] > 0))
+        read_at = np.where(history.fields["ts"] > 0, history.fields["ts"], history.fields["commit_ts"])
+        readers = np.flatnonzero((history.type == OK_CODE) & (read_at > 0))
         reader, rows = rows_of(history, readers)
         place = places_in(self._audit.ids, history.rows["writer"][rows])
         is_seen = (place >= 0) & (history.rows["kind"][rows] == READ)
         seen_at = np.full(len(self.commit_ts), NEVER, np.int64)
-        np.minimum.at(seen_at, place[is_seen], history.fields["ts"][readers[reader[is_seen]]])
+        np.minimum.at(seen_at, place[is_seen], read_at[readers[reader[is_seen]]])
         return np.where(self.commit_ts > 0, self.commit_ts, seen_at)
 
     def _earliest_commit(self) -> Longs:

@@ -16,7 +16,7 @@ import numpy as np
 
 from quorumquake.checkers.drill.attempts import NamesAccounts, attempts_of
 from quorumquake.checkers.drill.disaster.books import Books, Breaches
-from quorumquake.checkers.drill.disaster.promise import Promise, forbidden_spans, promise_of, strict_since
+from quorumquake.checkers.drill.disaster.promise import Promise, forbidden_spans, promise_of, strict_since, strict_until
 from quorumquake.checkers.drill.disaster.timestamps import timestamps_of
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.evidence import FoundAnomalies
@@ -32,7 +32,13 @@ from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 
-_NAMED: Final = 3  # transfers or accounts of one anomaly
+_NAMED: Final = 3  # accounts of one anomaly
+_LOST: Final = "the recovery lost or tore {}"
+_OFF_POINT: Final = {
+    "missing": _LOST,
+    "torn": "the recovery tore {}",
+    "extra": "the recovery kept {} that came too late",
+}
 _SERVE_NS: Final = 120 * SECOND  # after the recovery; a shorter run proves no lasting failure
 _TRIES: Final = 10  # in a region that does not serve
 
@@ -75,16 +81,14 @@ class _Judge:
         self.found = FoundAnomalies()
 
     def _report(self, name: str, chosen: Mask, what: str, why: str, facts: Facts = NO_FACTS) -> None:
-        """Report all chosen transfers as one anomaly, because they have one cause."""
+        """Report all chosen transfers as one anomaly, because they have one cause. ``what`` has ``{}`` for them."""
         if not chosen.any():
             return
-        books, first = self._books, np.flatnonzero(chosen)[:_NAMED]
-        ids = [f"T{each}" for each in self._audit.ids[first].tolist()]
-        number, money = int(chosen.sum()), int(books.amounts[chosen].sum())
-        which = f"{'They include' if number > len(ids) else 'That is'} {listed(ids)}."
-        text = (
-            f"{count(number, 'transfer')} with {money:,} in all {'is' if number == 1 else 'are'} {what}. {why} {which}"
-        )
+        books, places = self._books, np.flatnonzero(chosen)
+        first = np.unique(places[[0, len(places) // 2, -1]])
+        ids = listed([f"T{each}" for each in self._audit.ids[first].tolist()])
+        transfers = f"{count(len(places), 'transfer')} worth {int(books.amounts[chosen].sum()):,}"
+        text = f"{what.format(transfers)}. {why} {'They include' if len(places) > len(first) else 'That is'} {ids}."
         facts |= Facts(keys=tuple(books.sources[first].tolist()))
         self.found.add_stated(name, self._audit.transfers.invoked[first].tolist(), text, facts)
 
@@ -94,7 +98,7 @@ class _Judge:
         for begin, end in forbidden_spans(self._record.states, self._record.links):
             within = is_acknowledged & (books.began >= begin) & (books.ended <= end)
             why = f"From {instant(begin)} to {instant(end)}, the sites were apart, and PD's state demanded both."
-            self._report("acknowledged-without-second-site", within, "acknowledged without the second site", why)
+            self._report("acknowledged-without-second-site", within, "the first site alone acknowledged {}", why)
 
     def recovery(self, workload: NamesAccounts) -> None:
         record = self._record
@@ -137,11 +141,10 @@ class _Judge:
         elif promise.keeps == "point":
             why = f"The recovery went back to the timestamp {promise.point}. {promise.sentence}"
             for kind, chosen in breaches._asdict().items():
-                what = "there, but committed too late" if kind == "extra" else kind
                 is_of_log = kind == "missing" and self._record.recovered.origin == "checkpoint"
                 first = self._books.commit_ts[chosen].min(initial=promise.point)
                 facts = Facts(kind="announced" if is_of_log else kind, timestamps=(promise.point, int(first)))
-                self._report("wrong-recovery-point", chosen, what, why, facts)
+                self._report("wrong-recovery-point", chosen, _OFF_POINT[kind], why, facts)
         if promise.keeps != "nothing":
             self._balances(promise, breaches, unvouched if promise.keeps == "point" else [], balance)
 
@@ -151,12 +154,13 @@ class _Judge:
         assert record.struck is not None
         since, allowed = strict_since(record.states), record.struck.allowed_gap
         is_early = np.where(self._audit.is_owed, books.ended, books.began) < since
+        is_early &= books.ended > strict_until(record.states)  # the second site had confirmed the older ones
         is_explained = is_early & self._has_small_gap()
         why = f"{promise.sentence} It had entered sync by {instant(since)}, after these transfers"
         gap = f"{why}, while the second site still lacked fewer than {allowed} entries of each of their regions."
-        self._report("lost-in-sync", broken & is_explained, "lost or torn", gap, Facts(kind=SMALL_GAP))
-        self._report("lost-in-sync", broken & is_early & ~is_explained, "lost or torn", f"{why}.")
-        self._report("lost-in-sync", broken & ~is_early, "lost or torn", promise.sentence, Facts(kind="in-sync"))
+        self._report("lost-in-sync", broken & is_explained, _LOST, gap, Facts(kind=SMALL_GAP))
+        self._report("lost-in-sync", broken & is_early & ~is_explained, _LOST, f"{why}.")
+        self._report("lost-in-sync", broken & ~is_early, _LOST, promise.sentence, Facts(kind="in-sync"))
 
     def _has_small_gap(self) -> Mask:
         """Mark the transfers for whose regions the second site lacked some entries, but fewer than TiKV allows."""

@@ -62,6 +62,11 @@ def strict_since(states: Sequence[State]) -> int:
     return max(returns, default=0)
 
 
+def strict_until(states: Sequence[State]) -> int:
+    """Return when PD was last seen in a strict state before it left them for the first time; ``NEVER`` if it did not."""
+    return next((each.since for each in states if each.state not in STRICT_STATES), NEVER)
+
+
 def forbidden_spans(states: Sequence[State], links: Sequence[Apart]) -> list[Span]:
     """Return the times in which the sites were certainly apart, while PD's state certainly demanded both."""
     strict: list[Span] = []

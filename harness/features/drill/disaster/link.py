@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import Final, Literal
 
@@ -17,10 +17,10 @@ from quorumquake.harness.features.drill.orders import Orders
 from quorumquake.nemesis.client import Performed, carry_out
 from quorumquake.nemesis.situation import NotApplicable
 
-LinkState = Literal["up", "lag", "cut"]
+LinkState = Literal["up", "uneven", "lag", "cut"]
 Work = Callable[[], Awaitable[Evidence]]
 
-_CUTS: Final = {"up": 0, "lag": 1, "cut": 2}  # how many of the two cuts are in force
+_CUTS: Final = {"up": (), "uneven": ("one store",), "lag": ("stores",), "cut": ("stores", "others")}  # in force
 
 
 class Blows:
@@ -66,7 +66,7 @@ class Blows:
 
 
 class Link:
-    """The link between the ``near`` nodes and the ``far`` ones. One cut parts their stores, and a second one all else.
+    """The link between the ``near`` nodes and the ``far`` ones.
 
     Attributes:
         far: the far nodes.
@@ -92,24 +92,27 @@ class Link:
         links = Cut.between(near, far).links
         of_stores = tuple(link for link in links if set(link) <= set(stores))
         others = tuple(link for link in links if link not in of_stores)
-        self._cuts = [Cut(each) for each in (of_stores, others) if each]
-        self._in_force: list[int] = []  # the ids of the faults, for the first cuts
-        self._state: LinkState = "up"
-        self.faults = len(self._cuts)
+        of_one = tuple(link for link in of_stores if next(node for node in near if node in stores) in link)
+        cuts = {"one store": of_one, "stores": of_stores, "others": others}
+        self._cuts = {name: Cut(each) for name, each in cuts.items() if each}
+        self._in_force: dict[str, int] = {}  # the id of the fault of each cut
+        self.faults = len(self._cuts.keys() & _CUTS["cut"])
 
     async def set(self, state: LinkState) -> None:
-        """Bring the link into a state. Raises NotApplicable if that is not verified."""
-        if state == self._state:
-            return
+        """Bring the link into a state, without a moment in which it works. Raises NotApplicable if that fails."""
         since = self._clock.now()
-        wanted = min(_CUTS[state], len(self._cuts))
-        if len(self._in_force) > wanted:  # from now on, nothing proves that the sides are apart
-            self._record(Apart(since, since, state))
-        while len(self._in_force) > wanted:
-            heal = partial(self._faults.heal, self._cuts[len(self._in_force) - 1])
-            await self._blows.stop(SITE_LINK, self._in_force.pop(), self.far, heal)
-        while len(self._in_force) < wanted:
-            cut = partial(self._faults.partition, self._cuts[len(self._in_force)])
-            self._in_force.append(await self._blows.start(SITE_LINK, self.far, cut))
-            self._record(Apart(self._clock.now(), since, "cut" if self._in_force[1:] else "lag"))
-        self._state = state
+        wanted = [name for name in _CUTS[state] if name in self._cuts]
+        for name in [each for each in wanted if each not in self._in_force]:
+            cut = partial(self._faults.partition, self._cuts[name])
+            self._in_force[name] = await self._blows.start(SITE_LINK, self.far, cut)
+            self._record(Apart(self._clock.now(), since, self._parted_by(self._in_force)))
+        if needless := [name for name in self._in_force if name not in wanted]:
+            now = self._clock.now()
+            self._record(Apart(now, now, self._parted_by(wanted)))  # from now on, nothing proves more
+        for name in reversed(needless):
+            heal = partial(self._faults.heal, self._cuts[name])
+            await self._blows.stop(SITE_LINK, self._in_force.pop(name), self.far, heal)
+
+    @staticmethod
+    def _parted_by(cuts: Collection[str]) -> Literal["up", "lag", "cut"]:
+        return "cut" if "others" in cuts else "lag" if "stores" in cuts else "up"

@@ -21,7 +21,12 @@ STATE_S: Final = 180.0  # for a state, unless the step has a time; PD's own time
 _REST_S: Final = 30.0  # a region hibernates after 20 idle ticks
 _AHEAD_S: Final = 45  # longer than a new PD needs to start, and less than TiKV's max-ts-drift-allowance
 _ORDERS: Final = 4  # of one step
-_LINK_WORDS: Final = {"up": "The link was up", "lag": "The stores were apart", "cut": "The link was down"}
+_LINK_WORDS: Final = {
+    "up": "The link was up",
+    "uneven": "One store had no link",
+    "lag": "The stores were apart",
+    "cut": "The link was down",
+}
 
 
 class Prelude:

@@ -1,0 +1,86 @@
+"""Disasters that were recorded on a real TiKV, and ways to plant errors in them."""
+
+import json
+import lzma
+import shutil
+from pathlib import Path
+
+from quorumquake.harness.check.stored_run import read_spec
+from quorumquake.harness.check.whole_run import check_run
+from quorumquake.harness.core.drill_table import table_of
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run.stored import check_of
+
+RECORDED = Path(__file__).with_name("recorded")
+
+
+class Recorded:
+    """The ``ops`` of the history and the ``entries`` of drill.jsonl, which a test may change before ``check``."""
+
+    def __init__(self, name, folder):
+        self.folder = folder / name
+        shutil.copytree(RECORDED / name, self.folder, ignore=shutil.ignore_patterns("*.xz"))
+        self.ops, self.entries = (
+            [
+                json.loads(line)
+                for line in lzma.decompress((RECORDED / name / f"{file}.jsonl.xz").read_bytes()).splitlines()
+            ]
+            for file in ("history", "drill")
+        )
+
+    def write(self):
+        for file, lines in (("history", self.ops), ("drill", self.entries)):
+            (self.folder / f"{file}.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
+        return self.folder
+
+    def check(self):
+        folder = RunFolder(self.write())
+        self.results, _ = check_run(check_of(read_spec(folder)), folder)
+        table = table_of(self.results)
+        self.row = table and table.rows[0]
+        return self.results.valid, sorted(self.results.anomaly_names())
+
+    def of_type(self, kind):
+        return [each for each in self.entries if each["type"] == kind]
+
+    def entry(self, kind):
+        return self.of_type(kind)[-1]
+
+    @property
+    def pages(self):
+        return [op["value"] for op in self.ops if op["type"] == "ok" and "evidence" in op["value"]]
+
+    def transfers(self, outcome="ok", parity=0):
+        ends = (op for op in self.ops if op["f"] == "transfer" and op["type"] == outcome)
+        return [op for op in ends if op["value"]["from"] % 2 == parity]
+
+    def is_found(self, transfer):
+        return any(each[1] == transfer["value"]["id"] for page in self.pages for each in page["evidence"])
+
+    def kept(self):
+        """Return the acknowledged transfers from before the disaster that the audit has found."""
+        return [each for each in self.transfers() if self.is_found(each)]
+
+    def _halves(self, transfer, sides):
+        value = transfer["value"]
+        return [[value[side], value["id"], value["amount"] * (1 if side == "to" else -1)] for side in sides]
+
+    def lose(self, transfer, sides=("from", "to")):
+        """Remove halves of a transfer from the audit, and from the balances of closed accounts."""
+        for half in self._halves(transfer, sides):
+            next(page for page in self.pages if half in page["evidence"])["evidence"].remove(half)
+            self.change_balance(half[0], -half[2])
+
+    def revive(self, transfer, sides=("from", "to")):
+        for half in self._halves(transfer, sides):
+            self.pages[0]["evidence"].append(half)
+            self.change_balance(half[0], half[2])
+
+    def change_balance(self, account, change):
+        for record in (each for page in self.pages for each in page.get("closed", ()) if each[0] == account):
+            record[1] += change
+
+    def drop_account(self, account):
+        for page in self.pages:
+            page["closed"] = [each for each in page["closed"] if each[0] != account]
+            page["evidence"] = [each for each in page["evidence"] if each[0] != account]

@@ -1,0 +1,234 @@
+"""Each verdict on a disaster, on runs that were recorded on a real TiKV and then got planted errors."""
+
+import csv
+import re
+
+import pytest
+
+from quorumquake.cluster.tikv.recovery_api import read_stages
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.time import SECOND
+from tests.checkers.drill.recorded_runs import Recorded
+from tests.support.forked import quorumquake
+
+VALID = (True, [])
+UNKNOWN = ("unknown", [])
+
+
+@pytest.fixture
+def recorded(tmp_path):
+    return lambda name: Recorded(name, tmp_path)
+
+
+def labels(run):
+    return sorted((each.recognised.relation, each.recognised.id) for each in run.results.anomalies() if each.recognised)
+
+
+@pytest.mark.parametrize(
+    ("name", "lost", "money", "down_s"),
+    [("second-site", 0, 0, 17), ("sync", 0, 0, 42), ("flashback", 26, 1415, 34), ("restore", 45, 2319, 33)],
+)
+def test_a_sound_recovery_is_valid_and_its_losses_are_figures(recorded, name, lost, money, down_s):
+    run = recorded(name)
+    assert run.check() == VALID
+    assert (run.row.lost.count, run.row.lost.money) == (lost, money)
+    assert run.row.down.seconds.least <= down_s <= run.row.down.seconds.most < run.row.down.seconds.least + 7
+
+
+def test_the_csv_file_names_each_lost_torn_and_doubtful_transfer(recorded):
+    run = recorded("flashback")
+    torn = run.kept()[-1]
+    lost = {each["value"]["id"] for each in run.transfers() if not run.is_found(each)}
+    run.lose(torn, ["to"])
+    run.check()
+    rows = list(csv.DictReader((run.folder / "reconciliation.csv").read_text().splitlines()))
+    found = {
+        kind: {int(each["transfer"]) for each in rows if each["finding"] == kind}
+        for kind in ("lost", "torn", "in doubt")
+    }
+    in_doubt = {each["value"]["id"] for each in run.transfers("info")}
+    assert found == {"lost": lost, "torn": {torn["value"]["id"]}, "in doubt": in_doubt}
+    (row,) = (each for each in rows if each["finding"] == "torn")
+    assert (row["debit"], row["credit"], int(row["amount"])) == ("found", "missing", torn["value"]["amount"])
+    assert (run.row.aftermath.torn.count, run.row.aftermath.surplus) == (1, -torn["value"]["amount"])
+
+
+def test_the_wait_for_the_recovery_counts_as_an_outage_of_the_run(recorded):
+    run = recorded("flashback")
+    run.check()
+    outage = run.results.details_of("stats")["write_outage"]
+    assert outage["end_ns"] - outage["begin_ns"] > 33 * SECOND
+
+
+# The state sync.
+
+
+@pytest.mark.parametrize("sides", [("from", "to"), ("to",)])
+@pytest.mark.parametrize("place", [0, -1])  # from before the link failed, and from the state async
+def test_sync_covers_each_earlier_acknowledgement(recorded, place, sides):
+    run = recorded("sync")
+    in_async = next(each["time"] for each in run.of_type("state") if each["state"] == "sync_recover")
+    run.lose([each for each in run.kept() if each["time"] < in_async][place], sides)
+    assert run.check() == (False, ["lost-in-sync"])
+    assert labels(run) == [("resembles", "early-sync")]
+
+
+def test_a_transfer_without_an_answer_may_be_whole_or_absent_but_not_torn(recorded):
+    run = recorded("sync")
+    doubtful = next(each for each in run.transfers("info") if not run.is_found(each))
+    run.revive(doubtful, ["from"])
+    assert run.check() == (False, ["lost-in-sync"])
+    run.revive(doubtful, ["to"])
+    assert run.check() == VALID
+
+
+@pytest.mark.parametrize("doubt", ["async", "sync_recover", "no last look"])
+def test_the_weaker_promise_counts_if_the_state_is_another_or_in_doubt(recorded, doubt):
+    run = recorded("sync")
+    run.lose(run.kept()[-1], ["to"])
+    if doubt == "no last look":
+        run.entries.remove(run.entry("state"))
+    else:
+        run.entry("state").update(state=doubt, number=999)
+    assert run.check() == VALID
+    assert run.row.lost.count == 1
+
+
+def test_the_early_sync_is_recognised_by_its_cause(recorded):
+    run = recorded("early-sync")
+    assert run.check() == (False, ["lost-in-sync"])
+    assert labels(run) == [("matches", "early-sync")]
+    run.entry("struck")["gaps"]["33"] = 50  # TiKV allows less, so another bug has declared sync
+    run.check()
+    assert labels(run) == [("matches", "early-sync"), ("resembles", "early-sync")]
+
+
+def test_the_early_sync_does_not_excuse_the_loss_of_an_older_transfer(recorded):
+    run = recorded("early-sync")
+    run.lose(run.kept()[0])
+    run.check()
+    assert ("resembles", "early-sync") in labels(run)
+
+
+def test_without_group_commit_both_promises_break(recorded):
+    run = recorded("no-group-commit")
+    assert run.check() == (False, ["acknowledged-without-second-site", "lost-in-sync"])
+    assert ("matches", "early-sync") not in labels(run)
+
+
+def test_acknowledgements_of_the_state_async_would_break_async_wait(recorded):
+    run = recorded("second-site")
+    for each in run.of_type("state"):
+        each["state"] = "async_wait" if each["state"] == "async" else each["state"]
+    assert run.check() == (False, ["acknowledged-without-second-site"])
+
+
+def test_the_loss_of_the_second_site_permits_no_loss(recorded):
+    run = recorded("second-site")
+    run.lose(run.kept()[-1])
+    assert "lost-transfer" in run.check()[1]
+
+
+# A point of recovery.
+
+
+@pytest.mark.parametrize("name", ["flashback", "restore"])
+@pytest.mark.parametrize("error", ["lost", "torn", "too late", "too late, and in doubt"])
+def test_the_bank_must_be_its_history_up_to_the_point(recorded, name, error):
+    run = recorded(name)
+    if error.startswith("too late"):
+        run.revive(
+            next(each for each in run.transfers("ok" if error == "too late" else "info") if not run.is_found(each))
+        )
+    else:
+        run.lose(run.kept()[-1], ["from", "to"] if error == "lost" else ["from"])
+    assert run.check() == (False, ["wrong-recovery-point"])
+
+
+def test_an_empty_region_excuses_only_its_own_accounts(recorded):
+    run = recorded("flashback")
+    transfer = run.kept()[0]
+    run.drop_account(transfer["value"]["from"])
+    assert run.check() == (False, ["wrong-recovery-point"])
+    run.entry("recovered")["unvouched"] = [transfer["value"]["from"]]
+    assert run.check() == VALID
+    run.lose(transfer, ["to"])
+    assert run.check() == (False, ["wrong-recovery-point"])
+
+
+def test_a_flashback_to_the_timestamp_of_pd_promises_nothing(recorded):
+    run = recorded("flashback")
+    run.lose(run.kept()[0], ["to"])
+    run.entry("recovered")["origin"] = "pd"
+    assert run.check() == VALID
+    assert any("tore 1 payment" in each for each in run.row.remarks)
+
+
+# What no loss excuses.
+
+
+@pytest.mark.parametrize(
+    ("plant", "anomaly"),
+    [
+        (lambda run: run.change_balance(1998, 5), "wrong-balance"),
+        (lambda run: run.drop_account(1998), "missing-account"),
+        (lambda run: run.pages[0]["evidence"].append([1998, 10**9, 0]), "unexpected-evidence"),
+        (lambda run: run.revive(run.transfers("fail")[0]), "refused-but-executed"),
+        (lambda run: run.lose(run.transfers(parity=1)[0]), "lost-transfer"),
+        (lambda run: run.transfers()[50]["value"]["write"][0].__setitem__(1, 7), "wrong-arithmetic"),
+    ],
+)
+def test_a_permitted_loss_excuses_nothing_else(recorded, plant, anomaly):
+    run = recorded("flashback")
+    plant(run)
+    valid, names = run.check()
+    assert (valid, anomaly in names) == (False, True)
+
+
+def test_timestamps_may_repeat_only_those_that_the_second_site_could_not_know(recorded):
+    run = recorded("sync")
+    first_cut = next(each["since"] for each in run.of_type("apart") if each["link"] == "cut")
+    reads = [op for op in run.ops if op["f"] == "read" and op["type"] == "ok"]
+    run.entry("recovered")["first_ts"] = next(op["value"]["ts"] for op in reads if op["time"] > first_cut)
+    assert run.check() == VALID
+    assert any("below the last timestamp" in each for each in run.row.remarks)
+    run.entry("recovered")["first_ts"] = reads[10]["value"]["ts"]
+    assert run.check() == (False, ["timestamps-went-back"])
+
+
+@pytest.mark.parametrize(("is_of_servers", "verdict"), [(True, (False, ["recovery-failed"])), (False, UNKNOWN)])
+def test_a_failed_step_is_an_anomaly_only_if_the_servers_caused_it(recorded, is_of_servers, verdict):
+    run = recorded("flashback")
+    run.entries.remove(run.entry("recovered"))
+    run.entry("done").update(error="it has failed", is_broken_promise=is_of_servers)
+    assert run.check() == verdict
+    assert (run.row.state, run.row.aftermath.runbook[-1].error) == ("unknown", "it has failed")
+
+
+@pytest.mark.parametrize("kind", ["struck", "recovered", "started"])
+def test_a_record_with_a_gap_proves_nothing(recorded, kind):
+    run = recorded("flashback")
+    run.entries.remove(run.entry(kind))
+    assert run.check() == UNKNOWN
+
+
+def test_the_ranges_of_empty_regions_are_read_from_the_words_of_pd():
+    actions = ['create region 7: id:7 start_key:"71FF" end_key:"72" region_epoch:{ conf_ver:1 }', "create region 9: ?"]
+    stages = [{"info": "x", "actions": {"store 1": ["region 3 demotes peers { id:4 }", *actions]}}]
+    found = read_stages([*stages, {"info": "Unsafe recovery Finished"}])
+    assert (found.is_finished, found.emptied) == (True, [(b"\x71\xff", b"\x72"), (b"", b"")])
+    assert read_stages([{"info": "Unsafe recovery Failed: Exceeds timeout"}]).has_failed
+
+
+@pytest.mark.long
+@pytest.mark.figures
+def test_the_report_is_a_runbook_and_only_new_accepts_the_early_sync(recorded):
+    folder = recorded("early-sync").write()
+    assert quorumquake("check", folder).returncode == ExitCode.ANOMALY
+    assert quorumquake("check", folder, "--only-new").returncode == ExitCode.VALID
+    assert quorumquake("report", folder).returncode == ExitCode.VALID
+    page = (folder / "report.html").read_text()
+    steps = re.findall(r"<li><b>(.+?)</b> <small>.+?(documented|our step)", page)
+    assert {("Repair its metadata", "documented"), ("End DR Auto-Sync", "our step")} <= set(steps)
+    assert "pd-recover --from-old-member" in page
+    assert "sync_recover" in page
