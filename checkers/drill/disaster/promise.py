@@ -63,7 +63,7 @@ def strict_since(states: Sequence[State]) -> int:
 
 
 def strict_until(states: Sequence[State]) -> int:
-    """Return when PD was last seen in a strict state before it left them for the first time; ``NEVER`` if it did not."""
+    """Return the last look at PD before it first left the strict states; ``NEVER`` if it did not leave them."""
     return next((each.since for each in states if each.state not in STRICT_STATES), NEVER)
 
 

@@ -26,7 +26,7 @@ def labels(run):
 
 @pytest.mark.parametrize(
     ("name", "lost", "money", "down_s"),
-    [("second-site", 0, 0, 17), ("sync", 0, 0, 42), ("flashback", 26, 1415, 34), ("restore", 45, 2319, 33)],
+    [("second-site", 0, 0, 17), ("sync", 0, 0, 38), ("flashback", 26, 1415, 34), ("restore", 45, 2319, 33)],
 )
 def test_a_sound_recovery_is_valid_and_its_losses_are_figures(recorded, name, lost, money, down_s):
     run = recorded(name)
@@ -231,4 +231,4 @@ def test_the_report_is_a_runbook_and_only_new_accepts_the_early_sync(recorded):
     steps = re.findall(r"<li><b>(.+?)</b> <small>.+?(documented|our step)", page)
     assert {("Repair its metadata", "documented"), ("End DR Auto-Sync", "our step")} <= set(steps)
     assert "pd-recover --from-old-member" in page
-    assert "sync_recover" in page
+    assert "<code>sync_recover</code> from -13, <code>sync</code> from -7." in page

@@ -1,5 +1,6 @@
 """The options of disasters, the runs that a drill makes of them, and the rounds that a search draws."""
 
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -107,7 +108,7 @@ def test_a_saved_scenario_gives_the_same_sites(spec_with, tmp_path, capsys):
     assert invoke(["run", "--scenario", str(tmp_path / "saved.toml"), "--dry-run"]) == ExitCode.VALID
     printed = "".join(capsys.readouterr())
     assert "pd3, kv3 and kv4 in west" in printed
-    assert "cut:async,up:5s,cut:async" in printed
+    assert tomllib.loads((tmp_path / "saved.toml").read_text())["prelude"] == ["cut:async", "up:5s", "cut:async"]
 
 
 @pytest.mark.parametrize(
