@@ -21,9 +21,10 @@ from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.run.fault_proofs import FaultProofs
 from quorumquake.checkers.run.stats import clients_work, outcomes
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.disasters import DISASTER, SITE_LINK
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import NEMESIS, OPEN_US, READ, WORKLOAD_ERROR, transactions_in
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.core.user_errors import MISTAKES
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, OK_CODE
@@ -160,7 +161,7 @@ class Coverage:
         modes = shown.modes
         mistake = shown.mistake
         length_ns = min(shown.span[1] - shown.span[0], self._limit_ns) if shown.span else 0
-        length_ns -= sum(fault.end_ns - fault.start_ns for fault in _outages(injected))
+        length_ns -= _excused_ns(injected)
         least_main = max(self._main, int(length_ns) * LEAST_PER_S // SECOND) if self._main else 0
         share = round(shown.info / shown.operations, 6) if shown.operations else 0.0
         proofs = FaultProofs(injected, self._faults, self._optional, self._named)
@@ -216,6 +217,13 @@ _MODES: Final = {
 def _outages(faults: Sequence[InjectedFault]) -> list[InjectedFault]:
     """Return the outages. A sound cluster may serve little during them, as under a leader with a slow disk."""
     return [fault for fault in faults if fault.kind in OUTAGE_KINDS and fault.verified]
+
+
+def _excused_ns(faults: Sequence[InjectedFault]) -> int:
+    """Return how long outages and disasters lasted. In DR Auto-Sync, writes also wait while the sites are apart."""
+    of_disasters = [fault for fault in faults if fault.kind in (DISASTER, SITE_LINK) and fault.verified]
+    spans = merge_spans((fault.start_ns, fault.end_ns) for fault in (*_outages(faults), *of_disasters))
+    return sum(end - start for start, end in spans)
 
 
 def _unknown_in_outages(history: History) -> int:

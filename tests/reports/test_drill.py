@@ -10,10 +10,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.harness.campaigns.drill.compare import comparison_of
-from quorumquake.harness.core.drill_table import DRILL_CHECKER, FAILURES, Down, Row, Seconds, Step, Transfers
+from quorumquake.harness.core.drill_table import DRILL_CHECKER, Down, Row, Seconds, Step, Transfers
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.verdict import Results, Verdict
+from quorumquake.harness.features.drill.failures import TABLE
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.outcomes.drill import LimitOutcome
@@ -85,7 +86,7 @@ def test_the_screen_has_every_state_of_a_row():
     limit = LimitOutcome("down < 30s", "down", "broken", "disk-hangs had 32 s")
     screen = drill_screen(result([every_state()], ExitCode.ANOMALY, limits=[limit]))
     assert max(map(len, screen.splitlines())) <= 80
-    assert all(cells(screen, name) for name in FAILURES)
+    assert all(cells(screen, name) for name in TABLE)
     assert cells(screen, "baseline") == ["0 %", "11 ms"]
     assert cells(screen, "store-cut-off")[:3] == ["3 (1,234)", "12 (5)", "13 s"]
     assert cells(screen, "slow-network")[2] == "none"
@@ -98,7 +99,7 @@ def test_the_screen_has_every_state_of_a_row():
 
 
 def test_a_sound_drill_fits_one_screen():
-    screen = drill_screen(result([table(*(row(name, failover(11)) for name in FAILURES))]))
+    screen = drill_screen(result([table(*(row(name, failover(11)) for name in TABLE))]))
     assert len(screen.splitlines()) <= 24
 
 
@@ -113,7 +114,7 @@ def test_repeats_have_a_median_and_a_range_but_no_median_hides_a_loss_or_a_missi
 
 
 def test_remarks_that_differ_only_in_their_numbers_are_shown_once():
-    runs = [table(*(row(name, remarks=[f"Busy for 9{run}% of the time."]) for name in FAILURES)) for run in range(8)]
+    runs = [table(*(row(name, remarks=[f"Busy for 9{run}% of the time."]) for name in TABLE)) for run in range(8)]
     drill = result(runs)
     assert drill_screen(drill).count("Busy for") == 1
     assert re.findall(r"<li>(Busy.*?)</li>", render_drill(drill)) == [

@@ -19,6 +19,7 @@ from quorumquake.harness.campaigns.rounds.sorts.programs import FUZZ
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding
@@ -41,7 +42,7 @@ def test_triggers_name_what_exists():
     for each in TRIGGERS:
         assert set(each.trials) <= set(shipped_findings()[each.finding].drawn_in)
         assert set(each.steps) <= KINDS
-        assert each.theme in ("", "backups", *OUTAGES)
+        assert each.theme in ("", "backups", *OUTAGES, *DISASTERS)
 
 
 def search(version, workload=None, rounds=60, **given):

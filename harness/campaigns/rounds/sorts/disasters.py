@@ -22,7 +22,7 @@ from quorumquake.harness.run.plan import Plan, spec_of
 from quorumquake.workloads.payments import Payments
 
 _WEIGHTS: Final = {"first-site-lost": 4, "majority-lost": 2}  # they have most moments; the others have 1
-_PAYMENTS: Final = (2, 5, 20, 40)
+_PAYMENTS: Final = (3, 5, 20, 40)  # with fewer, a round that rests does too little for a verdict
 _TICKS_MS: Final = (200, 500, 1000)
 _COMMITS: Final = ("two-phase", "mixed")
 _STORES: Final = (3, 4, 5)  # with more than three, some regions lose all their replicas

@@ -6,6 +6,7 @@ import pytest
 
 from quorumquake.cluster import tikv_in_docker
 from quorumquake.cluster.linux import loop_disk
+from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.stall_bound import Timers
@@ -53,7 +54,7 @@ def hosts_file(tmp_path, pds=3, stores=3):
 def test_the_default_drill_on_nine_stores_takes_at_most_half_an_hour(monkeypatch):
     with_disks(monkeypatch, "")
     plan = planned(topology=str(EXAMPLE), kv=9, **DOCKER)
-    assert list(reasons(plan)) == [name for name in FAILURES if name != "upgrade"]
+    assert list(reasons(plan)) == [name for name in FAILURES if name not in ("upgrade", *DISASTERS)]
     assert not any(reasons(plan)[name] for name in ("disk-full", "disk-hangs", "zone-lost", "rolling-restart"))
     assert 15 * 60 < plan.spec.time_limit_s < 25 * 60  # some waits may take longer
     assert (plan.spec.extends, plan.spec.docker.tick_ms) == (False, None)
