@@ -4,6 +4,7 @@ import asyncio
 import dataclasses
 
 import pytest
+from msgspec.structs import replace
 
 from quorumquake.checkers.run import server_exits
 from quorumquake.checkers.run.coverage import Coverage, Shown
@@ -152,3 +153,11 @@ def test_an_outage_of_its_disk_excuses_a_silent_exit(kind, node, cause, is_excus
 def test_no_operation_must_succeed_during_an_outage(kind, valid):
     shown = Shown(main=60, operations=60, span=[0, 107 * SECOND], overlapped=True)
     assert Coverage(50).judge(shown, [injected(kind)]).valid == valid
+
+
+@pytest.mark.parametrize(("main", "valid"), [(100, True), (99, "unknown")])
+def test_no_operation_must_succeed_during_a_disaster_and_its_time_counts_once(main, valid):
+    spans = {"site-link": (10, 50), "disaster": (20, 60)}
+    faults = [replace(injected(kind), start_ns=a * SECOND, end_ns=b * SECOND) for kind, (a, b) in spans.items()]
+    shown = Shown(main=main, operations=main, span=[0, 100 * SECOND], overlapped=True)
+    assert Coverage(50).judge(shown, faults).valid == valid
