@@ -121,6 +121,7 @@ class Aftermath(msgspec.Struct, frozen=True):
         lost_seconds: how long before the disaster the oldest lost transfer was acknowledged.
         torn: transfers of which the audit found only the debit or only the credit.
         surplus: by how much the total of the remaining accounts is too high.
+        start_ns: the moment of the disaster, on the clock of the run.
         states: PD's states of DR Auto-Sync, each with its start in seconds since the disaster; then the last look.
         folder: that of its run, relative to the folder of the drill; empty in the results of the run itself.
     """
@@ -131,6 +132,7 @@ class Aftermath(msgspec.Struct, frozen=True):
     lost_seconds: float | None = None
     torn: Transfers | None = None
     surplus: int | None = None
+    start_ns: int = 0
     states: list[tuple[float, str]] = []
     runbook: list[RunbookStep] = []
     folder: str = ""

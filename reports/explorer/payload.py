@@ -82,6 +82,7 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         "overview": scene.overview(),
         "faults": scene.describe_faults(),
         "leaders": scene.describe_leaders(extras.leaders),
+        "states": scene.describe_states(),
         "logSeconds": list(logs),
         "traceUrl": extras.traces.url.split(PLACEHOLDER) if extras.traces.url else [],
     }

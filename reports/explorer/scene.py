@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -12,6 +13,7 @@ from quorumquake.checkers.arrays import f_code
 from quorumquake.checkers.incidents.raft_scope import raft_scope
 from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.op import READBACK
 from quorumquake.harness.core.text import count, printable
@@ -57,6 +59,7 @@ class Scene:
 
     def __init__(self, history: History, results: Results, story: Story | None) -> None:
         self._history = history
+        self._drill = table_of(results)
         self._named_groups = {f"region {each}" for each in story.regions} if story else set()
         self.timed = bool(history.time[-1] > history.time[0])
         first = int(history.time[0])
@@ -170,6 +173,17 @@ class Scene:
             }
             for group in sorted(groups, key=lambda group: (group != "pd", len(group), group))
         ]
+
+    def describe_states(self) -> list[tuple[int, int, str]]:
+        """Return PD's states of DR Auto-Sync as (begin, end, state). Only a disaster records them."""
+        rows = self._drill.rows if self._drill else []
+        looks = [
+            (row.aftermath.start_ns + round(at * SECOND) - self.origin, printable(state, _NAME))
+            for row in rows
+            if row.aftermath
+            for at, state in row.aftermath.states
+        ]
+        return [(begin, end, state) for (begin, state), (end, _) in pairwise(looks)]
 
     def describe_incidents(self, numbers: dict[int, int]) -> list[dict[str, Any]]:
         """Return the kind, sentence, time span, operations and keys of each incident, for the timeline's script.

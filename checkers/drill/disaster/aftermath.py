@@ -54,6 +54,7 @@ def with_aftermath(row: Row, history: History, record: DrillRecord, audit: Audit
         promise.sentence,
         promise.source,
         moment=[printable(each, 200) for each in record.struck.moment],
+        start_ns=start,
         states=[
             ((each.time - start) / SECOND, printable(each.state, 20))
             for each in (*record.changes_of_state(), *record.states[-1:])

@@ -32,6 +32,7 @@ export function arrange(data, view, width) {
   addIncidents(layout, data);
   addClients(layout, data, view);
   addFaults(layout, data, view);
+  addStates(layout, data);
   addLeaders(layout, data, view);
   if (data.index.timed && data.size) {
     addHeading(layout, "Latency");
@@ -125,6 +126,24 @@ function addFaults(layout, data, view) {
   }
   if (ofNode.size) addHeading(layout, "Faults");
   for (const [node, bands] of [...ofNode].sort(([a], [b]) => byName(a, b))) addRow(layout, node, bands);
+}
+
+/** @param {Layout} layout @param {Data} data */
+function addStates(layout, data) {
+  const { states } = data.index;
+  if (!states.length) return;
+  const names = [...new Set(states.map((each) => each[2]))];
+  const bands = states.map(([begin, end, state]) => ({
+    begin,
+    end,
+    text: state,
+    tip: `PD was in the state ${state}, ${data.period(begin, end)}`,
+    colour: `hsl(${HUES[names.indexOf(state) % HUES.length]} 55% 52%)`,
+    form: /** @type {const} */ ("solid"),
+    faded: false,
+  }));
+  addHeading(layout, "DR Auto-Sync");
+  addRow(layout, "PD", bands);
 }
 
 /** @param {Layout} layout @param {Data} data @param {View} view */

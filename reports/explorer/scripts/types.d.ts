@@ -67,6 +67,8 @@ interface Index {
   lanes: string[];
   faults: Fault[];
   leaders: { group: string; terms: [begin: number, end: number, node: string][] }[];
+  /** PD's states of DR Auto-Sync. */
+  states: [begin: number, end: number, state: string][];
   incidents: Incident[];
   proofs: Proof[];
   /** The operations of the story. The page opens with the first of them in the panel. */

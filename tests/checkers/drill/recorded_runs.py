@@ -5,6 +5,7 @@ import lzma
 import shutil
 from pathlib import Path
 
+from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.drill_table import table_of
@@ -39,6 +40,10 @@ class Recorded:
         table = table_of(self.results)
         self.row = table and table.rows[0]
         return self.results.valid, sorted(self.results.anomaly_names())
+
+    def history(self):
+        folder = RunFolder(self.write())
+        return history_of(check_of(read_spec(folder)), folder)
 
     def of_type(self, kind):
         return [each for each in self.entries if each["type"] == kind]

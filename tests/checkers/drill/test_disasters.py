@@ -8,6 +8,7 @@ import pytest
 from quorumquake.cluster.tikv.recovery_api import read_stages
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
+from quorumquake.reports.explorer.scene import Scene
 from tests.checkers.drill.recorded_runs import Recorded
 from tests.support.forked import quorumquake
 
@@ -58,6 +59,19 @@ def test_the_wait_for_the_recovery_counts_as_an_outage_of_the_run(recorded):
     run.check()
     outage = run.results.details_of("stats")["write_outage"]
     assert outage["end_ns"] - outage["begin_ns"] > 33 * SECOND
+
+
+def test_the_timeline_has_the_states_of_pd(recorded):
+    run = recorded("early-sync")
+    run.check()
+    states = Scene(run.history(), run.results, None).describe_states()
+    assert [(round(begin / SECOND), round(end / SECOND), state) for begin, end, state in states] == [
+        (0, 50, "sync"),
+        (50, 54, "async_wait"),
+        (54, 64, "async"),
+        (64, 71, "sync_recover"),
+        (71, 78, "sync"),
+    ]
 
 
 # The state sync.

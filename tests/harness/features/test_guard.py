@@ -21,15 +21,17 @@ GUARDED = {
 }
 # All other reads. "if" marks one in a condition.
 ALLOWED = {
-    # The released property may_add_faults; kv_layers, which names the file of settings; the property releases;
-    # the set of faults in a command line; the name of an option in its messages.
-    "harness/config/options.py": ["if deep", "deep", "deep", "deep", "upgrade_to", "upgrade-to"],
+    # The released property may_add_faults; the property releases; the set of faults in a command line; the name of
+    # an option in its messages.
+    "harness/config/options.py": ["if deep", "deep", "upgrade_to", "upgrade-to"],
+    "harness/config/docker_options.py": ["deep", "deep"],  # kv_layers, which names the file of settings
     "harness/config/given_options.py": ["deep"],  # copies it to DockerOptions, which is stored
     "nemesis/registry.py": ["deep"],  # the set of faults with the same name
     "harness/cli/parser.py": ["deep", "deep", "upgrade-to"],  # the commands that accept them
     "harness/config/command_options.py": ["upgrade-to"],  # a drill accepts it
     "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
     "harness/campaigns/gate.py": ["deep", "upgrade-to"],  # gives them to its runs
+    "harness/campaigns/drill/parts.py": ["if upgrade-to", "if upgrade-to"],  # gives it to no run with a disaster
     "harness/campaigns/rounds/deep_run.py": ["deep"],  # gives it to every round
     "harness/campaigns/real_shrink/variants.py": ["deep", "deep", "upgrade-to"],  # gives them to the repeats, or not
     "harness/campaigns/compare.py": ["upgrade-to"],  # may differ between the two sides

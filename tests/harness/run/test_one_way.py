@@ -53,6 +53,7 @@ MAY_REPLACE = (
     "harness/campaigns/",
     # This spec describes a container, not a run.
     "cluster/tikv_in_docker.py:DockerCluster._host",
+    "cluster/hosts/docker/host.py:DockerHost._replace",
     "cluster/hosts/docker/host.py:DockerHost.renew",
 )
 
