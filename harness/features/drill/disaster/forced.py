@@ -95,7 +95,7 @@ class ForcedRecovery:
         await self._rebuild_pd(member)
         rules = rules_of_survivors(sites)
         bundle = json.dumps([{"group_id": "pd", "rules": rules}])
-        save = f"echo '{bundle}' > rules.json\npd-ctl config placement-rules rule-bundle save --in=rules.json"
+        save = f"echo '{bundle}' > rules.json && pd-ctl config placement-rules rule-bundle save --in=rules.json"
         with self._step("Place all replicas in the second site", save):
             await retry(partial(self._api.replace_rules, rules), PdError, _CALL_S, 0.5)
         with self._step("End DR Auto-Sync", "pd-ctl config set replication-mode majority"):
