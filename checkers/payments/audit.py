@@ -76,6 +76,11 @@ class Audit(NamedTuple):
     is_closed: Mask
 
     @property
+    def is_torn(self) -> Mask:
+        """For each transfer, whether the audit found only its debit or only its credit."""
+        return self.has_debit != self.has_credit
+
+    @property
     def is_complete(self) -> bool:
         """Whether it has read everything, after the last transfer. Otherwise ``lost`` and ``found`` may be too few."""
         return not self.doubt

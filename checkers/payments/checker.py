@@ -54,7 +54,7 @@ class AuditChecker:
         is_shown = audit.has_debit | audit.has_credit
         is_judged = ~_dropped_by_client(history, audit, context) & ~audit.is_closed
         found.add_all("lost-transfer", np.flatnonzero(audit.is_owed & ~is_shown & is_judged), tell.lost)
-        found.add_all("half-transfer", np.flatnonzero((audit.has_debit != audit.has_credit) & is_judged), tell.half)
+        found.add_all("half-transfer", np.flatnonzero(audit.is_torn & is_judged), tell.half)
         has_failed = audit.transfers.outcome == FAIL_CODE
         found.add_all("refused-but-executed", np.flatnonzero(has_failed & is_shown), tell.refused)
         found.add_all("unexpected-evidence", np.flatnonzero(~audit.is_expected), tell.unexpected)

@@ -166,16 +166,14 @@ def _between_successes(history: HistoryLike) -> tuple[Longs, Longs]:
     """
     work = clients_work(history)
     times, kinds = history.time[work], history.type[work]
-    begins, ends = _idle_times(history)
+    begins, ends = _idle_times(times, kinds)
     is_idle = ~_has_disaster(history, begins, ends)
     marks = distinct(np.concatenate((times[:1], times[kinds == OK_CODE], begins[is_idle], ends[is_idle], times[-1:])))
     tried = ~np.isin(marks[:-1], begins[is_idle])
     return marks[:-1][tried], marks[1:][tried]
 
 
-def _idle_times(history: HistoryLike) -> tuple[Longs, Longs]:
-    work = clients_work(history)
-    times, kinds = history.time[work], history.type[work]
+def _idle_times(times: Longs, kinds: NDArray[np.integer]) -> tuple[Longs, Longs]:
     open_after = np.cumsum(np.where(kinds == INVOKE_CODE, 1, -1))  # the operations under way after each entry
     idle = np.flatnonzero((open_after[:-1] == 0) & (np.diff(times) > NOTABLE_NS))
     return times[idle], times[idle + 1]
@@ -191,7 +189,8 @@ def forced_recoveries(history: HistoryLike) -> list[tuple[int, int]]:
     """Return the times in which no client ran, because a disaster had killed them."""
     if f"start-{DISASTER}" not in history.f_names:
         return []
-    begins, ends = _idle_times(history)
+    work = clients_work(history)
+    begins, ends = _idle_times(history.time[work], history.type[work])
     is_forced = _has_disaster(history, begins, ends)
     return list(zip(begins[is_forced].tolist(), ends[is_forced].tolist(), strict=True))
 

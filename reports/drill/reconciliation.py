@@ -35,7 +35,7 @@ def write_reconciliation(folder: RunFolder, history: History) -> list[str]:
     audit = audit_of(history)
     if not audit.is_complete:
         return []
-    is_torn = audit.has_debit != audit.has_credit
+    is_torn = audit.is_torn
     is_lost = audit.is_owed & ~audit.has_debit & ~audit.has_credit
     text = io.StringIO()
     writer = csv.writer(text)

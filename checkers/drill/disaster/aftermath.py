@@ -69,7 +69,7 @@ def with_aftermath(row: Row, history: History, record: DrillRecord, audit: Audit
     if (recovered := record.recovered) and audit.is_complete:
         books = Books(history, audit)
         is_lost = np.isin(audit.ids, audit.lost)
-        is_torn = audit.has_debit != audit.has_credit
+        is_torn = audit.is_torn
         found = books.balances()
         aftermath = replace(
             aftermath,

@@ -50,7 +50,7 @@ async def go_process(run: Run, folder: str = "", in_stores: str = IN_STORES) -> 
 
 
 class ForcedRecovery:
-    """``keys`` are those of all accounts. Each recovery raises Abandoned if a step fails."""
+    """Runs a forced recovery, and raises Abandoned if a step fails. ``keys`` are the keys of all accounts."""
 
     def __init__(
         self, run: Run, cluster: DockerCluster, ruins: RuinedCluster, runbook: Runbook, keys: Sequence[bytes]

@@ -30,7 +30,7 @@ _LINK_WORDS: Final = {
 
 
 class Prelude:
-    """``keys`` are those of the accounts, and ``hold_load`` stops the payments or lets them go on."""
+    """Carries out one step at a time. ``keys`` are the accounts' keys; ``hold_load(True)`` stops the payments."""
 
     def __init__(
         self,

@@ -25,7 +25,7 @@ class Abandoned(Exception):
 
 
 class Runbook:
-    """``say`` tells the user of each step."""
+    """Times and records the steps of a recovery. It calls ``say`` with a line for the user when a step begins."""
 
     def __init__(self, clock: Clock, record: Callable[[Entry], None], say: Callable[[str], None]) -> None:
         self._clock = clock
