@@ -14,6 +14,7 @@ import msgspec
 
 from quorumquake.cluster.api import (
     PLACE_REPLICAS,
+    READ_TABLES,
     READ_WEAKLY,
     RELAY_RAFT,
     Capability,
@@ -332,7 +333,7 @@ class DockerCluster(TikvCluster):
         if self._origin == "for a run":
             found[RELAY_RAFT] = Capability(available=True) if self.shares_machine else locality.NEEDS_THIS_MACHINE
             if self._client == library.CLIENT_GO:
-                found[READ_WEAKLY] = Capability(available=True)
+                found[READ_WEAKLY] = found[READ_TABLES] = Capability(available=True)
             found[DAMAGE_FILES] = Capability.unless(self._why_no_damage())
         if self.clocks and found["drift"].available and not self.keeps_drift and self._why_no_drift:
             found["drift"] = Capability(available=False, reason=self._why_no_drift)

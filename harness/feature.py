@@ -23,6 +23,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.record import Record, Writer
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.run_folder import RunFolder
 
 if TYPE_CHECKING:  # a client process needs none of these
@@ -74,6 +75,18 @@ class AddedFaults(NamedTuple):
     workload_options: Mapping[str, Any] = {}  # that suit these faults; they apply only if the user sets none of them
     workload_defaults: Mapping[str, Any] = {}  # each of these applies unless the user sets it
     tick_ms: int | None = None  # Raft's tick on new stores, unless the user sets it
+
+
+class ServerNeeds(NamedTuple):
+    """What a feature needs of the servers that a run creates in Docker.
+
+    Attributes:
+        settings: by the reason, a function from the chosen settings of a store to those that replace them.
+        setups: the parts that the cluster gets besides its servers.
+    """
+
+    settings: Mapping[str, Callable[[Mapping[str, Any]], dict[str, Any]]] = {}
+    setups: tuple[Setup, ...] = ()
 
 
 class StopMode(enum.Enum):
@@ -213,6 +226,11 @@ class Feature:
     def added_workloads(given: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the workloads that ``gate`` and ``guarantees`` also run with these options."""
         return ()
+
+    @staticmethod
+    def server_needs(options: RunOptions) -> ServerNeeds:
+        """Return what a run with these options needs for this feature. This hook runs even if ``applies`` is false."""
+        return ServerNeeds()
 
     def refuse(self, workload: Workload) -> None:
         """Raise a UsageError if the options or the workload do not work with this feature. Must contact no server."""

@@ -7,30 +7,16 @@ sections of the report. Bug reports, ``shrink``, ``known``, ``compare`` and the 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping
-from typing import Any, ClassVar, NamedTuple, final
+from typing import Any, ClassVar, final
 
-from quorumquake.harness.config.options import RUN, RunOptions
+from quorumquake.harness.config.options import RUN
 from quorumquake.harness.core.advisory import Advisory
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.record import BinaryRecord, Record, UnusableRecord
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Results, Verdict
 from quorumquake.harness.feature import CheckCase, Feature
-from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.faults import with_faults
-
-
-class ServerNeeds(NamedTuple):
-    """What a check needs of the servers that a run creates in Docker.
-
-    Attributes:
-        settings: by the reason, a function from the chosen settings of a store to those that replace them.
-        setups: the parts that the cluster gets besides its servers.
-    """
-
-    settings: Mapping[str, Callable[[Mapping[str, Any]], dict[str, Any]]] = {}
-    setups: tuple[Setup, ...] = ()
 
 
 class RecordedCheck(Feature):
@@ -45,12 +31,6 @@ class RecordedCheck(Feature):
     record: ClassVar[Record[Any] | BinaryRecord]
     switch: ClassVar[str] = ""
     judges_in_progress: ClassVar[bool] = False
-
-    @staticmethod
-    def server_needs(options: RunOptions) -> ServerNeeds:
-        """Return what a run with these options needs for this check. This hook runs even if ``applies`` is false."""
-        del options
-        return ServerNeeds()
 
     def judges(self, case: CheckCase) -> list[Checker]:
         """Return the checkers of the record. Their anomalies fail the run."""

@@ -16,6 +16,7 @@ from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
 from quorumquake.harness.core.op import STORM
+from quorumquake.harness.core.reach import ROWS
 from quorumquake.harness.core.text import count, duration, length
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.kept_data import read_kept_data
@@ -37,6 +38,7 @@ from quorumquake.reports.run_warnings import warnings_of
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.story.model import Story
 from quorumquake.reports.story.summary import beside_story, leads, story_entries
+from quorumquake.reports.table import Selects
 from quorumquake.reports.upgrade import anomaly_words, steps_in, upgrade_lines
 from quorumquake.reports.wording import (
     assumption_words,
@@ -172,6 +174,8 @@ def _add_tested(screen: FirstScreen, results: Results, seen: Overview, folder: R
     verified = Counter(fault.kind for fault in seen.faults if fault.verified)
     screen.fact("faults", fault_totals(verified, len(seen.faults) - verified.total()) if seen.faults else "none")
     screen.fact(STORM, results.details_of(STORM).get(MEASURED, ""))
+    if selects := Selects.of(results):
+        screen.fact("selects", selects.totals())
     screen.optional("upgrade", upgrade_lines(results)[0] if steps_in(results) else "")
     if words := write_outage_words(write_outage_in(results), seen.causes):
         screen.fact("writes", f"the longest outage took {words}")
@@ -180,7 +184,7 @@ def _add_tested(screen: FirstScreen, results: Results, seen: Overview, folder: R
         longest = f"; no operation succeeded for up to {duration(outage.length)}" if outage else ""
         screen.optional("served", served_words(seen.served_share) + longest)
     if results.reach:
-        events = [event_count(row, times) for row, times in results.reach.counts.items() if times]
+        events = [event_count(row, times) for row in ROWS if (times := results.reach.counts.get(row))]
         screen.optional("reached", some_of(events))
     for advisory in results.advisories():
         screen.optional(advisory.check, "" if advisory.why_unjudged else advisory.totals)
@@ -193,6 +197,8 @@ def _add_untested(screen: FirstScreen, results: Results, untested: Sequence[str]
     screen.fact("not tested", some_of(results.left_out or (), after=", for lack of time; raise --time-limit"))
     for phrase in untested[:2]:
         screen.fact("not tested", phrase)
+    if selects := Selects.of(results):
+        screen.fact("not tested", selects.untested())
     screen.fact("not seen", unseen_words(results.reach) if results.reach else "")
 
 

@@ -7,7 +7,7 @@ serializable on a store with snapshot isolation.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from quorumquake.checkers.bank.balance import TotalBalance
@@ -22,7 +22,7 @@ from quorumquake.cluster.api import Store
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import later
-from quorumquake.harness.core.interfaces import PENDING, Checker, Context, Pending, WorkloadOption
+from quorumquake.harness.core.interfaces import PENDING, Checker, Context, Generator, Pending, WorkloadOption
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
@@ -143,12 +143,14 @@ class Bank(InEpochs):
         """Draw a transfer between two accounts. Some transfers open or close an account."""
         number = next(self.unique)
         amount = draw.between(1, self.options["max_transfer"])
-        accounts = [*range(self._ordinary), *self._temporary.open]
         if draw.chance(*OPEN_OR_CLOSE_CHANCE) and (change := self._temporary.draw_change(draw, self._ordinary, amount)):
             return "transfer", {"id": number, **change}
-        source, target = draw.sample(accounts, 2)
+        source, target = draw.sample(self._accounts_to_draw(draw), 2)
         transfer = {"id": number, "from": source, "to": target, "amount": amount}
         return "transfer", self._hot.involve(transfer, draw) if self._hot else transfer
+
+    def _accounts_to_draw(self, draw: Stream) -> Sequence[int]:  # noqa: ARG002
+        return [*range(self._ordinary), *self._temporary.open]
 
     def observe(self, op: Op) -> None:
         """Update the tracked state of the hot account, and of the accounts that are opened and closed in the run."""
@@ -169,7 +171,7 @@ class Bank(InEpochs):
         """Return the operation with its drawn mode in its value: how a transfer locks, or that a read is stale."""
         return in_bank_mode(f, value, modes)
 
-    def final_generator(self) -> FinalBankReads:
+    def final_generator(self) -> Generator:
         """Return reads of all accounts by every thread."""
         return FinalBankReads(self.unique)
 
@@ -259,10 +261,14 @@ class TemporaryAccounts:
 
 
 class FinalBankReads:
-    """Every thread reads all accounts until a read succeeds, with a pause between attempts, or gives up."""
+    """Every thread reads all accounts until a read succeeds, with a pause between attempts, or gives up.
 
-    def __init__(self, ids: Iterator[int]) -> None:
+    ``further`` returns fields that replace those of the next read.
+    """
+
+    def __init__(self, ids: Iterator[int], further: Callable[[], dict[str, Any]] = dict) -> None:
         self._ids = ids
+        self._further = further
         self._attempts: dict[int | str, int] = {}  # by thread
         self._not_before: dict[int | str, int] = {}  # by thread: when it may try again
         self._thread_of: dict[int | str, int | str] = {}  # by process, of open reads
@@ -284,7 +290,7 @@ class FinalBankReads:
         self._attempts[thread] = attempt + 1
         self._thread_of[ctx.processes[thread]] = thread
         via = FINAL_VIAS[(int(thread) + attempt) % len(FINAL_VIAS)]
-        value = {"id": next(self._ids), "via": via, "final": True}
+        value = {"id": next(self._ids), "via": via, "final": True} | self._further()
         return Op(-1, ctx.time, ctx.processes[thread], INVOKE, "read", value)
 
     def update(self, op: Op) -> None:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from quorumquake.checkers.bank.columns import CLOSES, FINAL, OPENS
+from quorumquake.checkers.bank.columns import CLOSES, FINAL, OPENS, PARTIAL
 from quorumquake.checkers.incidents.sources import RecordedCall, new_txn
 from quorumquake.checkers.incidents.versions import NOTHING, Kept, Key, TracedTxn, TracedVersions
 from quorumquake.checkers.seen import accounts_read, accounts_written
@@ -70,7 +70,7 @@ def _add_missed_openings(history: History, txns: Sequence[TracedTxn], writers: M
             account = int(history.fields["to"][txn.end])
             openings[account][txn.writes[account]] = txn
     for txn in txns:
-        if txn.f != "read" or txn.outcome != OK:
+        if txn.f != "read" or txn.outcome != OK or history.fields["flags"][txn.end] & PARTIAL:
             continue
         for account in openings.keys() - txn.reads.keys():
             place = bisect_left(closings[account], txn.end)

@@ -12,8 +12,8 @@ import msgspec
 from quorumquake.checkers.library.breach_rules import AnyBreach
 from quorumquake.checkers.library.facts import Facts, Grant
 from quorumquake.harness.core.mistakes import ENOUGH_TRIES, UNRESOLVED_LOCK, WRONG_RESULT, WRONG_WRITE
+from quorumquake.harness.core.time import LOGICAL_BITS
 
-_LOGICAL_BITS: Final = 18  # of a timestamp; the others are milliseconds
 _NEWEST: Final = 2**63 - 1  # a timestamp from here on means "the newest version", and is no time
 
 Value = str | None  # None: the key is absent
@@ -165,7 +165,7 @@ class ExpiredLock(Facts, frozen=True, tag="expired-lock"):
     def judge(self) -> str:
         # A library may wait for a pessimistic lock without a check.
         now = self.checked_ts if self.kind == "pessimistic" else max(self.checked_ts, self.caller_ts)
-        is_expired = now < _NEWEST and (now >> _LOGICAL_BITS) - (self.start_ts >> _LOGICAL_BITS) > self.lifetime_ms
+        is_expired = now < _NEWEST and (now >> LOGICAL_BITS) - (self.start_ts >> LOGICAL_BITS) > self.lifetime_ms
         was_answered = not self.unanswered and self.caller_failed_at <= self.began_at
         is_left = max(self.began_at, self.resolved_at, self.resolver_failed_at, self.pd_failed_at) < self.met_at
         had_chance = self.times >= (1 if self.gave_up else ENOUGH_TRIES)

@@ -10,7 +10,7 @@ from typing import Final
 
 from quorumquake.checkers.backups.log import OVERWRITTEN
 from quorumquake.checkers.shipped.record import RunRecord
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.time import LOGICAL_BITS, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import open_regular, read_if_sound
 
@@ -22,7 +22,6 @@ _QUEUED: Final = b"backup stream trigger flush task"
 _TAKEN: Final = b"min_ts prepared for flushing"
 _WITHOUT_TS: Final = b"[flush_ts=0]"
 _FILE_WITHOUT_TS: Final = f"{0:016X}-"  # the name begins with the flush's timestamp
-_LOGICAL_BITS: Final = 18  # of a timestamp; the others are milliseconds
 
 
 def announced_retried_flush(anomaly: Anomaly, record: RunRecord) -> bool:
@@ -39,7 +38,7 @@ def committed_behind_queued_flush(anomaly: Anomaly, record: RunRecord) -> bool:
     if not (timestamps := anomaly.about.timestamps):
         return False
     announced, first_commit = timestamps[0], timestamps[-1]
-    before_s = ((announced - first_commit) >> _LOGICAL_BITS) / 1000
+    before_s = ((announced - first_commit) >> LOGICAL_BITS) / 1000
     return _log_shows(anomaly, record, lambda log: before_s < _waited_s(log, announced))
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from quorumquake.checkers.shipped.record import RunRecord
+from quorumquake.harness.core.selects import SELECT, is_select
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.fault_table import kind_row
@@ -24,6 +25,7 @@ _LOGGED_REGION: Final = re.compile(r'\bregion_id(?:=|":"?)(\d+)')
 _NO_READ_INDEX: Final = '"assertion failed: read.read_index.is_some()"'
 # The compilers of most releases give the file of a generic function an absolute path, so only a path's end counts.
 _OF_PEERS: Final = re.compile(r"(?:^|/)components/raftstore/src/store/peer\.rs$")
+_OF_SCANS: Final = re.compile(r"(?:^|/)components/tidb_query_executors/src/util/scan_executor\.rs$")
 _NO_SNAPSHOT: Final = re.compile(r"unexpected error: .{,200}failed to get snapshot after 5 times.{,60}region_id: (\d+)")
 _OF_RAFT: Final = re.compile(r"raft[^/]*/(?:[0-9a-f]+/)?src/raft\.rs$")
 _FAILED_SNAPSHOT: Final = "failed to generate snap"
@@ -90,6 +92,25 @@ def _held_reads(requests: Sequence[TracedRequest], end: int) -> list[TracedReque
 
 def _failed(request: TracedRequest) -> bool:
     return request.answer is not None and request.answer.error in ("NoAnswer", "NotSent")
+
+
+def polled_ended_scan(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether a scan of the coprocessor panicked while the store had not answered an index lookup."""
+    panic = _panic_of(anomaly)
+    if not (panic and _OF_SCANS.search(panic.file) and record.trace):
+        return False
+    selects = (op.value for op in record.history.ops() if is_select(op))
+    lookups = {value.get("ts") for value in selects if value[SELECT].get("kind") == "lookup"}
+    addresses = record.addresses.get(panic.node, ())
+    return any(
+        each.type == "Cop" and each.store in addresses and each.start_ts in lookups and _was_sent_in_vain(each)
+        for each in record.trace.between(panic.time - _JUST_BEFORE, panic.time)
+    )
+
+
+def _was_sent_in_vain(request: TracedRequest) -> bool:
+    answer = request.answer
+    return answer is None or (answer.error == "NoAnswer" and not _NEVER_LEFT.search(answer.detail))
 
 
 def wrote_snapshot_to_full_disk(anomaly: Anomaly, record: RunRecord) -> bool:

@@ -17,7 +17,7 @@ from quorumquake.checkers.shipped.log_backup import (
     flushed_without_timestamp,
     overwrote_flush_without_timestamp,
 )
-from quorumquake.checkers.shipped.panics import lost_read_index, wrote_snapshot_to_full_disk
+from quorumquake.checkers.shipped.panics import lost_read_index, polled_ended_scan, wrote_snapshot_to_full_disk
 from quorumquake.checkers.shipped.record import RunRecord, was_refused_in_retry
 from quorumquake.harness.core.disasters import SMALL_GAP
 from quorumquake.harness.core.known import Recognition, contains
@@ -155,6 +155,7 @@ _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
     "pipelined-false-failure": _denied_pipelined_commit_at_deadline,
     "repeated-raw-write": _resent_raw_write,
     "stale-command-false-failure": _denied_commit_after_stale_command,
+    "index-lookup-panic": polled_ended_scan,
     "read-index-panic": lost_read_index,
     "full-disk-snapshot-panic": wrote_snapshot_to_full_disk,
     "early-log-checkpoint": announced_retried_flush,

@@ -9,6 +9,8 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.harness.core.table_keys import table_key_name
+
 # The kinds of requests. ``write`` is one of RawKV; the last two concern the lock of another transaction.
 REQUEST_KINDS: Final = "read scan write lock prewrite commit rollback heartbeat status-check resolution".split()  # noqa: SIM905
 RESOLVE_S: Final = 32.0  # client-go gives up after 30 s
@@ -26,7 +28,7 @@ class RequestFault(msgspec.Struct, frozen=True, array_like=True):
     def note(self) -> list[Any]:
         """Return the fault as histories store it: fault, request, key without the run's prefix, and milliseconds."""
         name = self.key.split(b"/", 3)[-1] if self.key.startswith(b"qq/") else self.key
-        return [self.fault, self.request, name.decode(errors="backslashreplace"), self.ms]
+        return [self.fault, self.request, table_key_name(name) or name.decode(errors="backslashreplace"), self.ms]
 
 
 DONE_TO_REQUESTS: Final[ContextVar[list[RequestFault]]] = ContextVar("DONE_TO_REQUESTS")

@@ -12,10 +12,10 @@ from typing import Final, Literal, Protocol, TypeGuard, TypeVar, runtime_checkab
 import msgspec
 
 from quorumquake.harness.core.op import CommitMode, ReadFrom, ServedAs
+from quorumquake.harness.core.selects import Part, Query
+from quorumquake.harness.core.time import LOGICAL_BITS as LOGICAL_BITS  # noqa: PLC0414 (a released name)
 
 T = TypeVar("T")
-
-LOGICAL_BITS: Final = 18  # of a timestamp, for its counter
 
 # How a transaction locks.
 Locks = Literal["optimistic", "pessimistic"]
@@ -242,6 +242,14 @@ class ScansReverse(Protocol):
 def scans_reverse(reader: Txn | Snapshot) -> bool:
     """Return whether a transaction or a snapshot can scan backwards."""
     return hasattr(reader, "scan_reverse")
+
+
+class Selects(Protocol):
+    """A snapshot that can read the table of the workload ``table`` through the coprocessor."""
+
+    async def select(self, query: Query) -> list[Part]:
+        """Return the answers of the stores, one for each region and page. Whole rows end with the CRC-32 of a text."""
+        ...
 
 
 def driver_lacks(store: Store, ability: str) -> bool:

@@ -17,7 +17,7 @@ _LINE: Final = re.compile(
     rb"\n(process_start_time_seconds|tikv_(?:"
     rb"engine_event_total|engine_estimate_num_keys|snapshot_size_(?:bucket|count)|raftstore_admin_cmd_total"
     rb"|raftstore_raft_sent_message_total|raftstore_apply_value_size_(?:bucket|count)|scheduler_stage_total"
-    rb"|pd_request_duration_seconds_count|storage_mvcc_gc_delete_versions_sum"
+    rb"|pd_request_duration_seconds_count|storage_mvcc_gc_delete_versions_sum|snapshot_type_count"
     rb"))(?:\{([^}\n]{0,500})\})? (\d{1,20}(?:\.\d{1,20})?(?:e\+?\d\d?)?)(?=\s|$)"
 )
 _UNCOMPRESSED: Final = {"Accept-Encoding": "identity"}  # gzip would take CPU time from a store under load
@@ -73,6 +73,7 @@ class MetricsPage:
             reach.LOCKS_RESOLVED: reach.sum_known(
                 self._sum(finished, stage="write_finish", type=each) for each in ("resolve_lock", "resolve_lock_lite")
             ),
+            reach.ENGINE_READS: self._sum("tikv_snapshot_type_count", type="in_memory_engine"),
         }
         return {row: number for row, number in found.items() if number is not None}
 

@@ -390,11 +390,19 @@ class PdApi:
 
     async def forbid_merges(self, start: bytes) -> None:
         """Keep PD from merging the regions from this key on."""
+        await self.label_range("no-merges", start, b"", {"merge_option": "deny"})
+
+    async def label_range(self, name: str, start: bytes, end: bytes, labels: Mapping[str, str]) -> None:
+        """Add or replace a rule that labels the regions of a range. An empty ``end`` follows all keys."""
         await self.key_prefix()
-        labels = [{"key": "merge_option", "value": "deny"}]
-        keys = [{"start_key": self.encode(start).hex(), "end_key": ""}]
-        rule = {"id": "quorumquake/no-merges", "labels": labels, "rule_type": "key-range", "data": keys}
+        keys = [{"start_key": self.encode(start).hex(), "end_key": self.encode(end).hex() if end else ""}]
+        pairs = [{"key": key, "value": value} for key, value in labels.items()]
+        rule = {"id": f"quorumquake-{name}", "labels": pairs, "rule_type": "key-range", "data": keys}
         await self._ask("POST", "/config/region-label/rule", rule)
+
+    async def remove_label(self, name: str) -> None:
+        """Remove a rule of ``label_range``. Raises PdError if there is none."""
+        await self._ask("DELETE", f"/config/region-label/rule/quorumquake-{name}")
 
     async def moving_regions(self) -> set[int]:
         """Return the ids of the regions that PD is changing now, by an order or by one of its schedulers."""

@@ -61,6 +61,7 @@ FIELDS_SINCE: Final[Mapping[str, Release]] = dict.fromkeys(
 # The settings that came after ``OLDEST``. A store ignores one that it lacks.
 SETTINGS_SINCE: Final[Mapping[str, Firsts]] = {
     "gc.num-threads": ((7, 5, 1),),
+    **{f"in-memory-engine.{key}": ((8, 5, 0),) for key in ("enable", "capacity", "gc-run-interval")},
     "pessimistic-txn.in-memory-instance-size-limit": ((8, 4, 0),),
     "pessimistic-txn.in-memory-peer-size-limit": ((8, 4, 0),),
     "raftstore.disk-hang-timeout": ((8, 5, 7),),
@@ -85,6 +86,9 @@ FAILPOINTS_SINCE: Final[Mapping[str, Firsts]] = {
 }
 # The gauges of ``holdings.py`` that came after ``OLDEST``.
 GAUGES_SINCE: Final[Mapping[str, Firsts]] = {"tikv_cdc_grpc_connection_count": ((9, 0, 0),)}
+# The executors of the coprocessor that came after ``OLDEST``. Pages are of 5.4, and batched tasks of 6.5.
+INDEX_LOOKUP: Final = "IndexLookUp"
+_EXECUTORS_SINCE: Final[Mapping[str, Firsts]] = {INDEX_LOOKUP: ((8, 5, 5),)}
 # This preview is older than the later patches of 8.5, although its number is higher.
 _EARLY_PREVIEW: Final = "9.0.0-beta.1"
 _NOT_IN_EARLY_PREVIEW: Final = (
@@ -94,6 +98,7 @@ _NOT_IN_EARLY_PREVIEW: Final = (
     "resolved_ts_after_handle_change_log",
     "region_apply_snap_before_write",
     "tikv_cdc_grpc_connection_count",
+    INDEX_LOOKUP,
 )
 
 # Every release from ``OLDEST`` on has the following: the settings of TiKV and of PD by their tables, and failpoints.
@@ -197,10 +202,10 @@ def is_older(version: str, release: Release) -> bool:
 
 
 def lacks(version: str, name: str) -> bool:
-    """Return whether a TiKV of this version certainly lacks a setting, a failpoint or a gauge."""
+    """Return whether a TiKV of this version certainly lacks a setting, a failpoint, a gauge or an executor."""
     if version.removeprefix("v") == _EARLY_PREVIEW:
         return name in _NOT_IN_EARLY_PREVIEW
-    return _is_before(version, SETTINGS_SINCE.get(name) or FAILPOINTS_SINCE.get(name) or GAUGES_SINCE.get(name, ()))
+    return _is_before(version, {**SETTINGS_SINCE, **FAILPOINTS_SINCE, **GAUGES_SINCE, **_EXECUTORS_SINCE}.get(name, ()))
 
 
 def cannot_change(version: str, key: str) -> bool:

@@ -68,7 +68,7 @@ class RecordsCommits(RecordedCheck):
             raise UsageError(f"{option} does not work with --commit pipelined, which TiCDC and BR do not support")
         if spec.uses_library and spec.client == "tikv-client":
             raise UsageError(f"{option} does not work with {spec.client}; add --client client-go")
-        if not prefix_of(workload):
+        if not prefix_of(workload).startswith(b"qq/"):
             raise UsageError(f"{option} follows the keys below qq/WORKLOAD/RUN/, and {spec.workload} has others")
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:

@@ -19,6 +19,7 @@ LONG_VALUES: Final = "long-values"
 SNAPSHOTS: Final = "snapshots-with-data"
 VERSIONS_COLLECTED: Final = "versions-collected"
 LOCKS_RESOLVED: Final = "locks-resolved"
+ENGINE_READS: Final = "engine-reads"  # is not among ``ROWS``, and has a count only if the in-memory engine has served
 
 ROWS: Final = (
     ELECTIONS,

@@ -9,6 +9,7 @@ from typing import Protocol
 SECOND = 1_000_000_000
 MILLISECOND = 1_000_000
 MICROSECOND = 1_000
+LOGICAL_BITS = 18  # of a timestamp of PD, for its counter; the others are milliseconds
 
 
 def merge_spans(spans: Iterable[tuple[int, int]], gap: int = 0) -> list[tuple[int, int]]:

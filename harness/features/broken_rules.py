@@ -14,13 +14,13 @@ from quorumquake.harness.core.record import BinaryRecord
 from quorumquake.harness.core.rules import RULE_CHECKER, BrokenRule, RuleResults
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import CheckCase
+from quorumquake.harness.feature import CheckCase, ServerNeeds
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import MESSAGES, RunFolder
-from quorumquake.harness.recorded_check import AdvisoryCheck, ServerNeeds
+from quorumquake.harness.recorded_check import AdvisoryCheck
 from quorumquake.nemesis.registry import beyond_assumptions
 from quorumquake.reports.rules import rule_sections
 

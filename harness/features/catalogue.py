@@ -39,6 +39,7 @@ from quorumquake.harness.features.safe_ts import SafeTsReads
 from quorumquake.harness.features.settling.feature import Settling
 from quorumquake.harness.features.store_limits import StoreLimits
 from quorumquake.harness.features.storm.feature import StormRanges
+from quorumquake.harness.features.table.feature import TableReads
 from quorumquake.harness.features.upgrade.feature import Upgrade
 from quorumquake.harness.recorded_check import AdvisoryCheck, RecordedCheck
 
@@ -71,6 +72,7 @@ FEATURES: list[type[Feature]] = [
     LongValues,
     LostValues,
     FairLocks,
+    TableReads,
     SafeTsReads,  # after Deep and LongValues, so that its snapshots pass their layers
     ReachWatch,  # it ends after LeaderWatch, whose file it reads
     LeaderWatch,

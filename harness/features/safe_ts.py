@@ -16,6 +16,8 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import SAFE_TS
+from quorumquake.harness.core.selects import Part, Query
+from quorumquake.harness.core.table_keys import TABLE_END, TABLE_PREFIX
 from quorumquake.harness.feature import Feature
 from quorumquake.workloads.parts.modes import require_client_go
 from quorumquake.workloads.parts.registry import traits_of
@@ -87,6 +89,10 @@ class SafeTsSnapshot:
     async def scan_reverse(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         """Read the last ``limit`` keys of ``start <= key < end`` from the leaders, the highest first."""
         return await (await self._open(start, end)).scan_reverse(start, end, limit)
+
+    async def select(self, query: Query) -> list[Part]:
+        """Carry out a query on the table; see ``cluster.api.store.Selects``."""
+        return await (await self._open(TABLE_PREFIX, TABLE_END)).select(query)
 
     async def _open(self, start: bytes, end: bytes) -> Any:
         """Return the store's snapshot. The first call chooses a replica that has keys of ``start <= key < end``."""

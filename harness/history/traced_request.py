@@ -11,7 +11,7 @@ READ_TYPES: Final = ("Get", "BatchGet", "Scan", "BufferBatchGet")
 
 
 class MetLock(msgspec.Struct, omit_defaults=True, gc=False):
-    """A lock in a store's answer. A key is None if it is not below ``qq/``."""
+    """A lock in a store's answer. A key is None if it is not ours."""
 
     start_ts: int = 0
     key: bytes | None = None
@@ -71,7 +71,7 @@ class TracedRequest(msgspec.Struct, omit_defaults=True, gc=False):
         start_ts: the sender's start_ts, or the timestamp of its snapshot. A read reads at it.
         owner_ts: the start_ts of the transaction whose locks it checks or resolves.
         keys: its first keys; ``more_keys`` counts the others. A ResolveLock without keys covers its region.
-        start, end: the lower and upper bound of a scan; None where it goes beyond ``qq/``.
+        start, end: the lower and upper bound of a scan; None where it goes beyond our keys.
         commit_ts: of Commit or ResolveLock. A ResolveLock without it rolls back.
         current_ts: by which CheckTxnStatus judges whether the lock has expired.
         ignored_locks: a read passes the locks of these transactions, as rolled back or pushed above its timestamp.
@@ -124,7 +124,7 @@ class TracedRequest(msgspec.Struct, omit_defaults=True, gc=False):
 
     def touches(self, key: bytes) -> bool:
         """Return whether the request names the key, or a range with the key. A scan may end earlier, at a border."""
-        if self.type in ("Scan", "RawScan"):
+        if self.type in ("Scan", "RawScan", "Cop"):
             return (self.start or b"") <= key and (self.end is None or key < self.end)
         return key in self.keys
 

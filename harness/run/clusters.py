@@ -10,7 +10,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorumquake.cluster.api import READ_REPLICAS, READ_WEAKLY, RELAY_RAFT, Capability, Cluster, Node
+from quorumquake.cluster.api import READ_REPLICAS, READ_TABLES, READ_WEAKLY, RELAY_RAFT, Capability, Cluster, Node
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import facilities_of
@@ -34,7 +34,7 @@ from quorumquake.harness.core.errors import UsageError, require_names, unknown_n
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.stall_bound import Timers
-from quorumquake.harness.features.catalogue import recorded_checks
+from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import kind_row, needs_disks, needs_setup
 from quorumquake.harness.tested_system import SystemUnderTest, system_of
@@ -49,10 +49,14 @@ from quorumquake.nemesis.registry import (
 from quorumquake.workloads.parts.registry import WORKLOADS, Traits, traits_of
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
+_NO_CLIENT_GO: Final = Capability(
+    False, "it needs a real TiKV that the run creates: use --cluster docker with client-go"
+)
 _UNLISTED: Final = {
     RELAY_RAFT: Capability(False, "it needs a real TiKV that the run creates: use --cluster docker"),
     RAW_KEYS: Capability(available=False, reason="it needs a real TiKV, such as --cluster docker"),
-    READ_WEAKLY: Capability(False, "it needs a real TiKV that the run creates: use --cluster docker with client-go"),
+    READ_TABLES: _NO_CLIENT_GO,
+    READ_WEAKLY: _NO_CLIENT_GO,
 }
 _ON_ASSUMPTION: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("on assumption", default=None)
 
@@ -160,7 +164,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
             return AssumedDockerCluster(servers, options.used_library, options.releases[1:])
         return DockerCluster.new(servers, "", options.used_library, options.releases[1:])
 
-    of_checks = {setup for check in recorded_checks() for setup in check.server_needs(options).setups}
+    of_checks = {setup for feature in FEATURES for setup in feature.server_needs(options).setups}
     if options.docker is None:
         cluster = DockerCluster.existing(options.cluster_choice.place, options.used_library)
     else:
@@ -204,9 +208,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
         outages=needs_setup(options.nemesis, Setup.IDLE_REGIONS),
         only_new=options.only_new,
         of_checks={
-            why: settings
-            for check in recorded_checks()
-            for why, settings in check.server_needs(options).settings.items()
+            why: settings for feature in FEATURES for why, settings in feature.server_needs(options).settings.items()
         },
         later_version="".join(options.releases[1:]),
     )

@@ -247,6 +247,7 @@ def spec_of(
     defaults = defaults_of(workload, {**file, **typed, "workload-opt": of_workload})
     if not may_choose_rate and defaults.get("rate") == AUTO:
         del defaults["rate"]
+    file["workload-opt"] = defaults.get("workload-opt", {}) | file["workload-opt"]
     asked = read_asked_run(workload, typed, defaults | file)
 
     options = asked.options

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from quorumquake.checkers.incidents.diagnosis import node_names
 from quorumquake.checkers.run.outline import LongHistory
+from quorumquake.checkers.table.checker import WRONG_ANSWERS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
@@ -35,6 +36,7 @@ from quorumquake.reports.story.programs import add_programs
 from quorumquake.reports.story.read_clues import read_clues
 from quorumquake.reports.story.record import Record
 from quorumquake.reports.story.requests import StoryRequests, ended, with_traced_timestamps
+from quorumquake.reports.story.selects import add_select
 from quorumquake.reports.story.stall import STUCK, add_stall
 from quorumquake.reports.story.steps import MOST_REQUESTS, request_steps
 from quorumquake.reports.story.versions import KeyVersions
@@ -81,11 +83,7 @@ def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Res
     if end := next((each for each in exits_in(results) if each.is_reported_by(anomaly)), None):
         add_crash(story, end, anomaly.about.regions, faults_of(common), NodeLogs.open(folder) if folder else None)
         return None
-    if anomaly.name in STUCK and folder:
-        add_stall(story, anomaly, NodeLogs.open(folder))
-        return None
-    if anomaly.name.startswith(OF_LOG_BACKUP) and folder:
-        add_flushes(story, anomaly, NodeLogs.open(folder))
+    if _fill_from_logs(story, anomaly, folder, history):
         return None
     focus = find_focus(anomaly, results, history)
     story.title += f": {focus.key}" if focus.key else ""
@@ -94,6 +92,19 @@ def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Res
     if folder and focus.transactions:
         return _Evidence(story, anomaly, focus, folder, history).add_all(common)
     return None
+
+
+def _fill_from_logs(story: Story, anomaly: Anomaly, folder: RunFolder | None, history: History) -> bool:
+    """Fill the story of an anomaly that the logs explain better than the trace. Return False for any other."""
+    if anomaly.name in STUCK and folder:
+        add_stall(story, anomaly, NodeLogs.open(folder))
+    elif anomaly.name.startswith(OF_LOG_BACKUP) and folder:
+        add_flushes(story, anomaly, NodeLogs.open(folder))
+    elif anomaly.name in WRONG_ANSWERS:
+        add_select(story, anomaly, history, NodeLogs.open(folder) if folder else None)
+    else:
+        return False
+    return True
 
 
 class _Evidence:

@@ -9,6 +9,7 @@ from typing import Final
 import numpy as np
 
 from quorumquake.harness.core.op import label_of
+from quorumquake.harness.core.table_keys import table_key_name
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.history import History
@@ -25,6 +26,8 @@ _KEY_FORMS: Final = (
 
 def stored_key_name(key: bytes) -> str:
     """Return what the history calls a key of a store: ``account 7``."""
+    if name := table_key_name(key):
+        return name
     text = key.decode(errors="backslashreplace")
     for noun, form in _KEY_FORMS:
         if match := form.search(text):

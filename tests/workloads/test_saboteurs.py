@@ -21,7 +21,7 @@ from quorumquake.workloads.parts import base
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.workloads import saboteurs
 
-SIMULATED = [name for name in WORKLOADS if name not in ("raw", "storm", "weak-reads")]  # these have their own tests
+SIMULATED = [name for name in WORKLOADS if name not in ("raw", "storm", "table", "weak-reads")]  # have own tests
 SABOTEURS = {
     "drops": saboteurs.DropsWrites,
     "loses": saboteurs.LosesLastSecond,

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, Final, cast
 
-from quorumquake.cluster.api import Snapshot, Store, Txn
+from quorumquake.cluster.api import ReadFrom, Snapshot, Store, Txn
 from quorumquake.cluster.api.errors import TooOld
 from quorumquake.cluster.api.store import ScansReverse, driver_lacks, reads_latest, scans_reverse
 from quorumquake.harness.core.op import EPOCH, SET_UP
@@ -175,12 +175,12 @@ class BankClient(TxnClient):
             else:
                 start = page[-1][0] + b"\0"
 
-    async def _snapshot(self, value: dict[str, Any]) -> Snapshot:
+    async def _snapshot(self, value: dict[str, Any], *read_from: ReadFrom) -> Snapshot:
         try:
-            return await self.store.snapshot(await self._snapshot_ts(value))
+            return await self.store.snapshot(await self._snapshot_ts(value), *read_from)
         except TooOld:  # in a deep run: read at a new timestamp instead
             self._timestamps.clear()
-            return await self.store.snapshot(await self._snapshot_ts(value))
+            return await self.store.snapshot(await self._snapshot_ts(value), *read_from)
 
     async def _snapshot_ts(self, value: dict[str, Any]) -> int:
         # A commit_ts can be ahead of PD, and another transaction may still commit there. Once a later operation has a

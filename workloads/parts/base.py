@@ -89,6 +89,7 @@ class TxnWorkload:
         kind: the kind of its histories, which says how they are encoded and judged; None for a workload with checkers
             of its own. A class may also name it: ``kind = "set"``.
         has_transactions: whether its operations are transactions, so that ``modes`` apply to them.
+        has_plain_values: whether the stores take its values as any bytes, so that ``--value-size`` can pad them.
         needs: what the cluster must be able to do: names of ``Cluster.capabilities``.
         own_modes: the ways to commit and to read that its operations use whatever the run asks for.
         driver_needs: further abilities without which a driver cannot run it, such as ``scan``.
@@ -111,6 +112,7 @@ class TxnWorkload:
     claim: Claim
     kind: ClassVar[Kind | None] = None
     has_transactions: ClassVar[bool] = True
+    has_plain_values: ClassVar[bool] = True
     needs: ClassVar[tuple[str, ...]] = ()
     own_modes: ClassVar[tuple[str, ...]] = ()
     driver_needs: tuple[str, ...] = ()

@@ -28,6 +28,7 @@ from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.replaced import warn_replaced
+from quorumquake.harness.core.table_keys import TABLE_PREFIX
 from quorumquake.harness.core.user_errors import explain, method_of
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import MISTAKE, TxnWorkload
@@ -35,7 +36,7 @@ from quorumquake.workloads.parts.class_checks import check_checkers, check_class
 
 GROUP: Final = "quorumquake.workloads"
 APPLICATION: Final = "application:"  # begins the value of --bug if it is a mistake of the application
-_PREFIX: Final = re.compile(rb"qq/[^/]+/[^/]+/")  # of a ``Keyspace``; all epochs share it
+_PREFIX: Final = re.compile(rb"qq/[^/]+/[^/]+/|" + re.escape(TABLE_PREFIX))  # all epochs share it
 
 
 class Traits(NamedTuple):
@@ -56,6 +57,7 @@ class Traits(NamedTuple):
     stored_key: Callable[[Any, int], bytes | None] = lambda _key, _epoch: None
     keys_used_by: Callable[[Op], tuple[list[Any], list[Any]]] = lambda _op: ([], [])
     keys_to_write: Callable[[Op], list[Any]] = lambda _op: []
+    has_plain_values: bool = True
 
 
 def traits_of(workload: Workload | type[Workload]) -> Traits:
@@ -64,7 +66,7 @@ def traits_of(workload: Workload | type[Workload]) -> Traits:
 
 
 def prefix_of(workload: Workload) -> bytes:
-    """Return the prefix of a workload's keys, which ends with the id of the run; empty if they have none."""
+    """Return the prefix of a workload's keys, which ends with a slash; empty if they have none."""
     keys = (*workload.keys(), *workload.split_keys())
     return next((found[0] for key in keys if (found := _PREFIX.match(key))), b"")
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from quorumquake.checkers.drill.record import DrillRecord
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.time import LOGICAL_BITS, SECOND
 from quorumquake.harness.history.history import History
 
 # PD saves a limit for its timestamps every 3 s, and the second site may lack the last one from before the link failed.
 _UNREPLICATED_NS: Final = 5 * SECOND
-_LOGICAL_BITS: Final = 18  # of a timestamp; the others are milliseconds
 
 
 class Timestamps(NamedTuple):
@@ -37,11 +36,11 @@ class Timestamps(NamedTuple):
         if self.went_back:
             return []
         if self.first <= self.highest:
-            ahead_s = ((self.highest - self.first) >> _LOGICAL_BITS) / 1000
+            ahead_s = ((self.highest - self.first) >> LOGICAL_BITS) / 1000
             return [
                 f"The new PD began {ahead_s:.1f} s below the last timestamp of the lost site, which it could not know."
             ]
-        if self.replicated >> _LOGICAL_BITS <= self.clock_ms:
+        if self.replicated >> LOGICAL_BITS <= self.clock_ms:
             return ["Timestamps did not go back, but that was no test: the lost PD's clock was not far enough ahead."]
         return []
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from quorumquake.cluster.tikv.release_notices import ignored_limits
-from quorumquake.cluster.tikv.releases import KEYSPACES_SINCE, MODES_SINCE, is_older
+from quorumquake.cluster.tikv.releases import KEYSPACES_SINCE, MODES_SINCE, is_older, lacks
 from quorumquake.cluster.tikv.varied_settings import draw_settings
 from quorumquake.harness.campaigns.rounds.ruled_out import WITH_REPLICAS, WITH_SETTINGS, WITH_STORE_SETTINGS
 from quorumquake.harness.campaigns.rounds.tally import Recipe
@@ -19,11 +19,13 @@ from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import CLIENT, SERVERS
 from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.rng import Stream, by_weight
+from quorumquake.harness.core.selects import TABLE
 from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.harness.run.asked import read_asked_run
 from quorumquake.nemesis.registry import CHURN, NEMESES, RAFT
 from quorumquake.workloads.parts.hot_account import HOT_NEEDS, LONG_RUN
 from quorumquake.workloads.parts.registry import traits_of, workload_class
+from quorumquake.workloads.table import ENGINE_MB
 
 Choices = Mapping[str, Sequence[Any]]  # the values of each option; a repeated value is drawn more often
 
@@ -56,8 +58,10 @@ OF_WORKLOADS: Final[Mapping[str, Choices]] = {
         "scans": ("forward", "both", "reverse"),
         "lock_runs": (0, LONG_RUN),
     },
+    TABLE: {"lock_runs": (0, 0, LONG_RUN), ENGINE_MB: (0, 1, 4, 4)},  # 1 MB makes the engine evict by itself
     RAW: {"keys": (8, 8, 100), "batch": (4, 100), "arguments": ("plain", "extreme")},
 }
+_NOT_WITH_TABLE: Final = ("value-size", "change-feed", "backups")
 _LIMITS_AT_ONCE: Final = (0, 1, 2, 3, 3)  # many together would leave few operations
 
 _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides raft and churn
@@ -76,7 +80,8 @@ def possible_workloads(given: Mapping[str, Any], lacking: Sequence[Any], nemeses
     """Return the workloads to draw from, each repeated according to its weight."""
     asks_for_transactions = any(name in given for name in (*OF_TRANSACTIONS, "backups") if name != "value-size")
     raw = [RAW] if nemeses_for(RAW, nemeses) and not asks_for_transactions else []
-    return [name for name in (*WORKLOADS, WEAK_READS, *raw) if name not in lacking]
+    table = [] if any(given.get(name) for name in _NOT_WITH_TABLE) else [TABLE]
+    return [name for name in (*WORKLOADS, WEAK_READS, *raw, *table) if name not in lacking]
 
 
 def nemeses_for(workload: str, nemeses: Sequence[str], named: Sequence[str] = ()) -> list[str]:
@@ -94,6 +99,8 @@ def draw_options(
     # The options of a workload may depend on each other, such as a total and its accounts.
     of_workload = {} if given.get("workload-opt") else OF_WORKLOADS.get(workload, {})
     of_workload = {name: [each for each in values if each not in lacking] for name, values in of_workload.items()}
+    if not _may_have_engine(given):
+        of_workload.pop(ENGINE_MB, None)
     workload_options = draw_values(stream, of_workload, parent.workload_options if parent else {})
     return options, workload_options
 
@@ -152,7 +159,7 @@ def beyond_driver(given: Mapping[str, Any]) -> list[Any]:
     needs: dict[Any, Sequence[str]] = {"reverse": ["scan-reverse"], LONG_RUN: HOT_NEEDS}  # of the bank's options
     needs |= {mode: [str(mode)] for mode in modes}
     needs |= {name: traits_of(workload_class(name)).driver_needs for name in (*WORKLOADS, RAW)}
-    return [WEAK_READS, *(value for value, abilities in needs.items() if any(map(library.lacks, abilities)))]
+    return [WEAK_READS, TABLE, *(value for value, abilities in needs.items() if any(map(library.lacks, abilities)))]
 
 
 def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]) -> Choices:
@@ -163,13 +170,15 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
     traits = traits_of(workload_class(workload))
     if traits.has_transactions:
         choices |= OF_TRANSACTIONS
+    if workload == TABLE:
+        choices = {name: values for name, values in choices.items() if name not in _NOT_WITH_TABLE}
     if workload == RAW and given.keys().isdisjoint((*CLIENT, *WITH_STORE_SETTINGS)) and not _lacks_keyspaces(given):
         choices[API_VERSION] = (1, 2)
     if given.get("commit") == "pipelined":  # it decides how transactions lock, and TiCDC does not support it
         choices.pop("locks", None)
         choices.pop("change-feed", None)
     impossible = [*lacking, *too_new_modes(given)]
-    if workload == BANK:  # each read needs all regions, so slow elections often leave too few operations
+    if workload in (BANK, TABLE):  # each read needs all regions, so slow elections often leave too few operations
         impossible.append(_LONG_TICK_MS)
     if traits.reach_ms or "stale" in traits.own_modes:  # the workload chooses its own timestamps
         impossible.append("safe-ts")
@@ -178,6 +187,12 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
         for name, values in choices.items()
         if name not in given
     }
+
+
+def _may_have_engine(given: Mapping[str, Any]) -> bool:
+    """Return whether a round may switch the in-memory engine on. The user's own settings decide for themselves."""
+    is_open = given.keys().isdisjoint(WITH_STORE_SETTINGS) and given.get(API_VERSION) != 2 and not given.get("keyspace")
+    return is_open and not lacks(version_in(given), "in-memory-engine.enable")
 
 
 def _lacks_keyspaces(given: Mapping[str, Any]) -> bool:

@@ -21,8 +21,10 @@ from quorumquake.harness.campaigns.rounds.choices import (
 from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.config.given_options import api_version_in_files
 from quorumquake.harness.config.option_types import MIXED
+from quorumquake.harness.core.selects import TABLE
 from quorumquake.harness.core.shipped import Trials, shipped_findings
 from quorumquake.harness.outcomes.rounds import LeftOut
+from quorumquake.workloads.table import LOOKUPS
 
 _FEED: Final = "change-feed"
 _BACKUPS: Final = "backups"  # an option, and a theme
@@ -40,6 +42,7 @@ class Trigger(NamedTuple):
         when: a round has the trigger if each of these options has one of these values.
         instead: the changes of one option that remove it, the mildest first. None takes the option's default.
         workload: the only workload that has the trigger; empty for all.
+        workload_option: an option of that workload which is then ``off`` by default.
         limit: a name of ``--small-limits`` to leave out.
         steps: the kinds of steps to leave out of programs.
         requests: the kinds of steps to leave out of programs of single requests.
@@ -53,6 +56,7 @@ class Trigger(NamedTuple):
     when: Mapping[str, Sequence[Any]] = {}
     instead: Mapping[str, Any] = {}
     workload: str = ""
+    workload_option: str = ""
     limit: str = ""
     steps: tuple[str, ...] = ()
     requests: tuple[str, ...] = ()
@@ -116,6 +120,7 @@ TRIGGERS: Final = (
         {"commit": "async"},
         WEAK_READS,
     ),
+    Trigger("index-lookup-panic", "index lookups in the store", _RUNS, workload=TABLE, workload_option=LOOKUPS),
     Trigger("safe-ts-of-destroyed-peer", "API version 2", _RUNS, {API_VERSION: (2,)}, {API_VERSION: None}),
     # A run proves this panic and goes on, but any crash ends a round of programs.
     Trigger(
@@ -179,6 +184,8 @@ def without_triggers(recipe: Recipe, tally: RoundsTally) -> Recipe:
 
 def _is_asked_for(trigger: Trigger, given: Mapping[str, Any], earlier: Sequence[Trigger]) -> bool:
     """Return whether the user's options leave a round no way to avoid the trigger."""
+    if given.get("workload-opt", {}).get(trigger.workload_option, "off") != "off":
+        return True
     provoking = {name: values[0] for name, values in trigger.when.items()}
     beside = [each for each in earlier if set(each.trials) & set(trigger.trials)]
     return trigger.is_in({**_avoiding(trigger, provoking, given, beside), **given}) or trigger.limit in _limits(given)

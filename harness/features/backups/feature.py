@@ -21,14 +21,13 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.stall_bound import MARGIN
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import AddedFaults, BackgroundTask, CheckCase
+from quorumquake.harness.feature import AddedFaults, BackgroundTask, CheckCase, ServerNeeds
 from quorumquake.harness.features.backups.connection import BackupRecord, Connection
 from quorumquake.harness.features.backups.coordinator import Coordinator
 from quorumquake.harness.features.backups.open_commits import OpenCommits
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.recorded_check import ServerNeeds
 from quorumquake.nemesis.storage_faults import StorageFault
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 

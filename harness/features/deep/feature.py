@@ -82,6 +82,8 @@ class Deep(Feature):
         options: dict[str, Any] = dict.fromkeys(("value-size", *_MODES) if traits.has_transactions else (), MIXED)
         if RAW_KEYS in traits.needs:
             options["value-size"] = MIXED
+        if not traits.has_plain_values:
+            options.pop("value-size", None)
         cluster = cluster_in(given)
         if cluster.kind == "docker" and "concurrency" not in given and workload not in (*_LIMIT_LATENCY, STORM):
             options["rate"] = AUTO

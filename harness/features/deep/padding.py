@@ -21,6 +21,7 @@ from quorumquake.cluster.api.raw import RAW_SCAN_LIMIT, RawAnswer, RawPair, is_r
 from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.core.op import READBACK, SAFE_POINT, UNCONFIRMED_TS, Op
 from quorumquake.harness.feature import CheckCase, Feature
@@ -161,6 +162,8 @@ class LongValues(Feature):
 
     def refuse(self, workload: Workload) -> None:
         system_of(self.spec).require_tikv("--value-size")
+        if not traits_of(workload).has_plain_values:
+            raise UsageError(f"the stores parse the values of {self.spec.workload}, so omit --value-size")
 
     def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
         return cast("Store", PaddedStore(store, Padding(self.spec.padded_to)))

@@ -21,7 +21,7 @@ from quorumquake.harness.core.interfaces import Checker, Context, Generator, Sec
 from quorumquake.harness.core.op import DUE, HEAL_ALL, INVOKE, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, Settings
+from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
 from quorumquake.harness.features.drill.disaster import options as of_disasters
 from quorumquake.harness.features.drill.disaster.link import Blows
 from quorumquake.harness.features.drill.failures import chosen_failures, needs_disks, plan_drill
@@ -31,7 +31,7 @@ from quorumquake.harness.features.drill.service import Payment, ServiceLevel
 from quorumquake.harness.features.drill.watch import Watch
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.recorded_check import RecordedCheck, ServerNeeds
+from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.nemesis.registry import ALL
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology

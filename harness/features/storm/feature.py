@@ -25,10 +25,10 @@ from quorumquake.harness.core.storm_record import STORM_RECORD
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, Settings
+from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
 from quorumquake.harness.history.fault_table import nemeses_where
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.recorded_check import RecordedCheck, ServerNeeds
+from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.system.tuning import usable_cores
 from quorumquake.nemesis.client import Performed, carry_out
 from quorumquake.nemesis.schedule import Schedule

@@ -10,7 +10,7 @@ from quorumquake.cluster.api import LOGICAL_BITS, ReadSource
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.api.layer import Layer
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.cluster.tikv.clients.client_go.safe_replica import GoReplicaSnapshot, SafeReplica
+from quorumquake.cluster.tikv.clients.client_go.snapshots import GoReplicaSnapshot, SafeReplica
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.features import safe_ts
 from quorumquake.harness.run.plan import make_spec, plan_run

@@ -175,7 +175,8 @@ def test_convert_warns_of_a_spreadsheet(tmp_path, capfd, available, monkeypatch)
 
 
 def test_each_workload_has_a_profile():
-    assert WORKLOADS.keys() - memory_estimate.OF_WORKLOADS.keys() == {"placement", "storm", "weak-reads"}  # need Docker
+    in_docker = {"placement", "storm", "table", "weak-reads"}
+    assert WORKLOADS.keys() - memory_estimate.OF_WORKLOADS.keys() == in_docker
 
 
 @pytest.mark.parametrize("workload", ["counter", "set"])

@@ -18,6 +18,7 @@ class GoRequest(Request):
     held: Sequence[str] = ()  # the requests to TiKV that the program must hold back
     subscription: int = 0
     service: str = ""  # the owner of a safe point
+    query: bytes = b""  # for the coprocessor, as JSON
     seconds: int = 0  # the lifetime of the service's safe point
 
 
@@ -32,4 +33,4 @@ class GoReply(Reply):
     end: bytes = b""
     address: str = ""
     route: bytes = b""
-    records: Sequence[bytes] = ()  # locks or messages of the feed, each encoded by itself
+    records: Sequence[bytes] = ()  # locks, messages of the feed or parts of an answer, each encoded by itself

@@ -15,11 +15,10 @@ from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.feed import GoSubscription
 from quorumquake.cluster.tikv.clients.client_go.protocol import GoReply, GoRequest
-from quorumquake.cluster.tikv.clients.client_go.safe_replica import GoReplicaSnapshot, SafeReplica
+from quorumquake.cluster.tikv.clients.client_go.snapshots import GoReplicaSnapshot, GoSnapshot, SafeReplica
 from quorumquake.cluster.tikv.clients.driver.process import DriverEnded
 from quorumquake.cluster.tikv.clients.driver.protocol import BEGIN, CALL_TIMEOUT_S, CLOSE, ROLLBACK_TIMEOUT_S, Request
 from quorumquake.cluster.tikv.clients.driver.store import DriverRawStore, DriverStore, DriverStores
-from quorumquake.cluster.tikv.clients.driver.transactions import DriverSnapshot
 from quorumquake.harness.core.settling import SweptLock
 
 RESOLVE_TIMEOUT_S: Final = 30.0  # a lock lives for up to 20 s, and an election can take as long
@@ -96,11 +95,11 @@ class GoStore(DriverStore):
 
     async def snapshot(
         self, ts: int, read_from: ReadFrom = "leader", *, replica: SafeReplica | None = None
-    ) -> DriverSnapshot:
+    ) -> GoSnapshot:
         """Return a snapshot at ``ts``, without a request. A ``replica`` answers the batch gets of its region."""
         if replica is not None:
             return GoReplicaSnapshot(self, ts, replica)
-        return DriverSnapshot(self, ts, read_from)
+        return GoSnapshot(self, ts, read_from)
 
     async def find_safe_replica(self, start: bytes, end: bytes, oldest_ts: int) -> SafeReplica:
         """Return a random replica with keys of ``start <= key < end`` and a safe timestamp of ``oldest_ts`` or more."""

@@ -11,8 +11,8 @@ from quorumquake.harness.config.options import RUN, RunOptions, RunSpec
 from quorumquake.harness.core.disasters import DISASTERS, Disaster, PreludeStep, disaster_among
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import count, escaped, listed
+from quorumquake.harness.feature import ServerNeeds
 from quorumquake.harness.history.fault_rows import Setup
-from quorumquake.harness.recorded_check import ServerNeeds
 from quorumquake.workloads.payments import Payments
 
 LINK_DOWN_S: Final = 6.0

@@ -15,6 +15,7 @@ import (
 	"quorumquake.invalid/client-go/protocol"
 	"quorumquake.invalid/client-go/reads"
 	"quorumquake.invalid/client-go/steps"
+	"quorumquake.invalid/client-go/table"
 	"quorumquake.invalid/client-go/trace"
 )
 
@@ -66,6 +67,14 @@ func (c *client) readSnapshot(ctx context.Context, r *protocol.Request, answer *
 		return err
 	}
 	return reads.Snapshot(ctx, kv, c.Zone, r, answer)
+}
+
+func (c *client) selectRows(ctx context.Context, r *protocol.Request, answer *protocol.Reply) error {
+	kv, err := c.connect()
+	if err != nil {
+		return err
+	}
+	return table.Select(ctx, kv, &c.answers, r, answer)
 }
 
 // readReplica uses a new connection: after faults, the old one avoids stores that it takes for slow, for up to a

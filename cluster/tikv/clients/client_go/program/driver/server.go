@@ -16,6 +16,7 @@ import (
 	"quorumquake.invalid/client-go/feed"
 	"quorumquake.invalid/client-go/protocol"
 	"quorumquake.invalid/client-go/reads"
+	"quorumquake.invalid/client-go/table"
 	"quorumquake.invalid/client-go/tap"
 	"quorumquake.invalid/client-go/trace"
 )
@@ -34,8 +35,9 @@ type Parts struct {
 // shared is what all clients of a driver have in common.
 type shared struct {
 	Parts
-	addresses   []string  // of PD
-	commitTimes durations // of the last successful commits
+	addresses   []string    // of PD
+	commitTimes durations   // of the last successful commits
+	answers     table.Cache // of the coprocessor
 }
 
 // Serve carries out requests until the input ends, many at a time. It returns an error if the input has something else.
@@ -95,6 +97,8 @@ func (s *server) start(r *protocol.Request) {
 		go t.begin(r)
 	case r.Op == protocol.OpReadReplica:
 		go s.answer(background, r, c.readReplica)
+	case r.Op == protocol.OpSelect:
+		go s.answer(background, r, c.selectRows)
 	case r.IsRaw():
 		go s.answer(background, r, c.callRaw)
 	case r.Op == protocol.OpTap:
@@ -144,7 +148,7 @@ func (s *server) withSender(ctx context.Context, r *protocol.Request) context.Co
 		return ctx
 	}
 	from := &trace.Sender{Process: r.Process, Began: trace.MonotonicNS()}
-	if isRead(r) || r.Op == protocol.OpReadReplica || r.Op == protocol.OpReadSafeReplica {
+	if isRead(r) || r.Op == protocol.OpReadReplica || r.Op == protocol.OpReadSafeReplica || r.Op == protocol.OpSelect {
 		from.StartTS = r.TS
 		if r.Flags&protocol.FlagHighest != 0 {
 			from.StartTS = math.MaxUint64

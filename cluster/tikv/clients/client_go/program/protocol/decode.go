@@ -103,6 +103,8 @@ func (r *Request) readAddition(d *decoder, name []byte) {
 		r.Address = take(d, msgp.ReadStringBytes)
 	case "route":
 		r.Route = take(d, msgp.ReadBytesZC)
+	case "query":
+		r.Query = take(d, msgp.ReadBytesZC)
 	case "seed":
 		r.Seed = take(d, msgp.ReadUint64Bytes)
 	case "held":

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	tikverr "github.com/tikv/client-go/v2/error"
@@ -45,13 +47,13 @@ func Describe(err error, met *kvrpcpb.LockInfo) (word, message string) {
 	case strings.Contains(err.Error(), "DefaultNotFound"): // TiKV has a version, but not its long value
 		return "lost-value", message
 	case errors.As(err, &conflict) && conflict.WriteConflict != nil:
-		return "write-conflict", fmt.Sprintf("transaction %d has written %s", conflict.ConflictTs, conflict.Key)
+		return "write-conflict", fmt.Sprintf("transaction %d has written %s", conflict.ConflictTs, escaped(conflict.Key))
 	case tikverr.IsErrKeyExist(err):
 		return "key-exists", message
 	case errors.As(err, &deadlock):
 		return "aborted", "deadlock: " + message
 	case met != nil: // whatever ended the wait
-		return "lock-timeout", fmt.Sprintf("transaction %d holds the lock on %s", met.LockVersion, met.Key)
+		return "lock-timeout", fmt.Sprintf("transaction %d holds the lock on %s", met.LockVersion, escaped(met.Key))
 	case rolledBack.MatchString(message):
 		return "rolled-back", message
 	case errors.Is(err, context.Canceled), errors.Is(err, tikverr.ErrCannotSetNilValue),
@@ -64,11 +66,27 @@ func Describe(err error, met *kvrpcpb.LockInfo) (word, message string) {
 
 // OneLine returns the text of an error in one short line, which is never empty.
 func OneLine(err error) string {
-	message := strings.Join(strings.Fields(err.Error()), " ")
+	message := strings.Join(strings.Fields(escaped([]byte(err.Error()))), " ")
 	if len(message) > maxMessage {
 		message = strings.ToValidUTF8(message[:maxMessage], "") + "…"
 	}
 	return cmp.Or(message, fmt.Sprintf("%T", err))
+}
+
+// escaped returns bytes as valid UTF-8, which msgpack demands of a text. The keys of a table are binary.
+func escaped(data []byte) string {
+	var text strings.Builder
+	for len(data) > 0 {
+		letter, size := utf8.DecodeRune(data)
+		if letter == utf8.RuneError || unicode.IsControl(letter) && !unicode.IsSpace(letter) {
+			fmt.Fprintf(&text, `\x%02x`, data[0])
+			size = 1
+		} else {
+			text.WriteRune(letter)
+		}
+		data = data[size:]
+	}
+	return text.String()
 }
 
 // rolledBack is how TiKV says that another client has rolled back the transaction. These errors have no type.

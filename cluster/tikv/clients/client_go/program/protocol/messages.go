@@ -46,6 +46,7 @@ const (
 	OpCountOldVersions = "count-old-versions" // counts the versions of the keys that no snapshot from ts on shows
 	OpCompact          = "compact"            // lets all stores compact their files
 	OpReadReplica      = "read-replica"       // reads keys at ts from one replica of each region
+	OpSelect           = "select"             // carries out a query of the workload `table` at ts, by the coprocessor
 	OpDisturb          = "disturb"            // starts the faults of single requests with a seed, or ends them
 	OpHold             = "hold"               // holds the requests that `held` names, and releases all others
 	OpResolveLocks     = "resolve-locks"      // resolves all locks from start to end
@@ -111,6 +112,7 @@ type Request struct {
 	Subscription    uint64
 	Service         string
 	Seconds         int64
+	Query           []byte
 }
 
 // IsRaw reports whether the operation is one of RawKV.
@@ -161,7 +163,7 @@ type Reply struct {
 	Start, End []byte
 	Address    string
 	Route      []byte
-	Records    [][]byte // locks or messages of the feed, each encoded by itself
+	Records    [][]byte // locks, messages of the feed or parts of an answer, each encoded by itself
 
 	MetLock *kvrpcpb.LockInfo // for the message of an error; it is not sent
 }

@@ -2,8 +2,10 @@
 package rpc
 
 import (
+	"bytes"
 	"maps"
 
+	"github.com/pingcap/kvproto/pkg/coprocessor"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/tikvrpc"
 
@@ -19,7 +21,7 @@ type Message interface {
 // requestNames has the names that histories store (REQUEST_KINDS in cluster/api/requests.py).
 var requestNames = steps.RequestNames{
 	tikvrpc.CmdGet: "read", tikvrpc.CmdBatchGet: "read", tikvrpc.CmdRawGet: "read", tikvrpc.CmdRawBatchGet: "read",
-	tikvrpc.CmdScan: "scan", tikvrpc.CmdRawScan: "scan", tikvrpc.CmdTxnHeartBeat: "heartbeat",
+	tikvrpc.CmdScan: "scan", tikvrpc.CmdRawScan: "scan", tikvrpc.CmdCop: "scan", tikvrpc.CmdTxnHeartBeat: "heartbeat",
 	tikvrpc.CmdPessimisticLock: "lock", tikvrpc.CmdPrewrite: "prewrite", tikvrpc.CmdCommit: "commit",
 	tikvrpc.CmdBatchRollback: "rollback", tikvrpc.CmdPessimisticRollback: "rollback", tikvrpc.CmdResolveLock: "resolution",
 	tikvrpc.CmdCheckTxnStatus: "status-check", tikvrpc.CmdCheckSecondaryLocks: "status-check",
@@ -49,6 +51,8 @@ func SubjectOf(req *tikvrpc.Request) (ts uint64, isOwn bool) {
 		return r.LockTs, false
 	case *kvrpcpb.FlushRequest:
 		return r.StartTs, true
+	case *coprocessor.Request:
+		return r.StartTs, true
 	case interface{ GetVersion() uint64 }:
 		return r.GetVersion(), true
 	case interface{ GetStartVersion() uint64 }:
@@ -74,6 +78,14 @@ func PrefixOf(req *tikvrpc.Request) int {
 
 // WithoutPrefix removes so many bytes of a keyspace's prefix from a key.
 func WithoutPrefix(key []byte, prefix int) []byte { return key[min(prefix, len(key)):] }
+
+// TablePrefix begins the keys of the workload `table`. harness/core/table_keys.py describes them.
+const TablePrefix = "t\x80\x00qq/tb/"
+
+// IsOurs reports whether quorumquake writes such a key.
+func IsOurs(key []byte) bool {
+	return bytes.HasPrefix(key, []byte("qq/")) || bytes.HasPrefix(key, []byte(TablePrefix))
+}
 
 // ReadKind names the kind of read that a request asks for: stale, follower or leader.
 func ReadKind(req *tikvrpc.Request) string {

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/pingcap/kvproto/pkg/coprocessor"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/tikvrpc"
 
@@ -55,6 +56,10 @@ func answerOf(resp *tikvrpc.Response, err error) (a storeAnswer) {
 		return a
 	}
 	switch r := resp.Resp.(type) {
+	case *coprocessor.Response:
+		if r.Locked != nil || r.OtherError != "" {
+			a.addFailure(&kvrpcpb.KeyError{Locked: r.Locked, Abort: r.OtherError})
+		}
 	case interface{ GetError() *kvrpcpb.KeyError }:
 		a.addFailure(r.GetError())
 	case interface{ GetErrors() []*kvrpcpb.KeyError }:

@@ -3,9 +3,9 @@ package trace
 // Encodes a request as TracedRequest of harness/history/traced_request.py. It writes no value and no foreign key.
 
 import (
-	"bytes"
 	"cmp"
 
+	"github.com/pingcap/kvproto/pkg/coprocessor"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tinylib/msgp/msgp"
@@ -16,10 +16,9 @@ import (
 )
 
 const (
-	ownPrefix      = "qq/" // of all keys that quorumquake writes
-	tracedKeyBytes = 4096  // for the keys of one request
-	tracedLocks    = 16    // in each list of a request or an answer
-	usualEntry     = 512   // bytes
+	tracedKeyBytes = 4096 // for the keys of one request
+	tracedLocks    = 16   // in each list of a request or an answer
+	usualEntry     = 512  // bytes
 )
 
 // tracedTypes has client-go's name for each type of request in the trace.
@@ -116,6 +115,11 @@ func (e *Entry) putArguments(body any) {
 		e.Number("commit_ts", r.GetCommitVersion())
 	case interface{ GetCurrentTs() uint64 }:
 		e.Number("current_ts", r.GetCurrentTs())
+	case *coprocessor.Request:
+		if len(r.Ranges) > 0 {
+			e.Bytes("start", e.ownKey(r.Ranges[0].Start))
+			e.Bytes("end", e.ownKey(r.Ranges[len(r.Ranges)-1].End))
+		}
 	case rangeRequest:
 		lower, upper := r.GetStartKey(), r.GetEndKey()
 		if r.GetReverse() {
@@ -156,6 +160,10 @@ func modesOf(req *tikvrpc.Request) (modes []string) {
 		add("pessimistic", r.ResolvingPessimisticLock)
 		add("rollback-if-not-exist", r.RollbackIfNotExist)
 		add("force-sync-commit", r.ForceSyncCommit)
+	case *coprocessor.Request:
+		add("paged", r.PagingSize > 0)
+		add("batched", len(r.Tasks) > 0)
+		add("offers-cached", r.CacheIfMatchVersion > 0)
 	case rangeRequest:
 		add("reverse", r.GetReverse())
 	}
@@ -180,7 +188,7 @@ func (e *Entry) putKeys(keys [][]byte) {
 
 // ownKey returns a key without its keyspace, or nil if it is foreign or too long.
 func (e *Entry) ownKey(key []byte) []byte {
-	if key = rpc.WithoutPrefix(key, e.keyspace); bytes.HasPrefix(key, []byte(ownPrefix)) && len(key) <= tracedKeyBytes {
+	if key = rpc.WithoutPrefix(key, e.keyspace); rpc.IsOurs(key) && len(key) <= tracedKeyBytes {
 		return key
 	}
 	return nil

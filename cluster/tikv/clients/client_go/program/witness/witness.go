@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/pingcap/kvproto/pkg/coprocessor"
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/tikv"
@@ -46,6 +47,10 @@ func (w *Witness) Wrap(next interceptor.RPCInterceptorFunc) interceptor.RPCInter
 			if err == nil && hasData(resp) {
 				w.reads = append(w.reads, protocol.Source{Store: store, ServedAs: w.servedAs(req)})
 			}
+		case *coprocessor.Request: // an answer with a lock may have the rows of batched tasks
+			if rpc.IsServed(resp, err) {
+				w.reads = append(w.reads, protocol.Source{Store: store, ServedAs: w.servedAs(req)})
+			}
 		case *kvrpcpb.PrewriteRequest, *kvrpcpb.CommitRequest:
 			if err != nil || rpc.MayHaveTakenEffect(resp) {
 				w.commits = append(w.commits, r)
@@ -76,7 +81,7 @@ func (w *Witness) NoteUnanswered(req *tikvrpc.Request) {
 // Report adds to a reply the request faults that were injected since the previous reply.
 func (w *Witness) Report(answer *protocol.Reply, isLast bool) { answer.Faults = w.Plan.Take(isLast) }
 
-// noteLock records the lock that a get, prewrite or lock request has met, or that it met none. It ignores other
+// noteLock records the lock that a read, prewrite or lock request has met, or that it met none. It ignores other
 // requests, such as the status checks by which client-go resolves that lock.
 func (w *Witness) noteLock(resp *tikvrpc.Response) {
 	var failures []*kvrpcpb.KeyError
@@ -88,6 +93,8 @@ func (w *Witness) noteLock(resp *tikvrpc.Response) {
 		for _, pair := range r.Pairs {
 			failures = append(failures, pair.Error)
 		}
+	case *coprocessor.Response:
+		failures = append(failures, &kvrpcpb.KeyError{Locked: r.Locked})
 	case *kvrpcpb.PrewriteResponse:
 		failures = r.Errors
 	case *kvrpcpb.PessimisticLockResponse:

@@ -1,12 +1,20 @@
-"""Reads from one replica at its own safe timestamp. ``program/reads/safe_ts.go`` is the other side."""
+"""The snapshots of client-go: they also read through the coprocessor, or from one replica at its safe timestamp.
+
+``program/table`` and ``program/reads/safe_ts.go`` are the other side.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
+import msgspec
+
+from quorumquake.cluster.api import ReadFrom
+from quorumquake.cluster.tikv.clients.client_go.protocol import GoReply
 from quorumquake.cluster.tikv.clients.driver.store import DriverStore
 from quorumquake.cluster.tikv.clients.driver.transactions import DriverSnapshot
+from quorumquake.harness.core.selects import Part, Query
 
 
 class SafeReplica(NamedTuple):
@@ -31,12 +39,30 @@ class SafeReplica(NamedTuple):
         return self.start <= key and (not self.end or key < self.end)
 
 
-class GoReplicaSnapshot(DriverSnapshot):
-    """A snapshot whose batch gets ask only one replica for the keys of its region. Leaders answer all other reads."""
+class GoSnapshot(DriverSnapshot):
+    """A snapshot that implements ``cluster.api.store.Selects``."""
+
+    async def select(self, query: Query) -> list[Part]:
+        """Return the answers of the stores to a query."""
+        return await self._select(query, self._read_from)
+
+    async def _select(self, query: Query, read_from: ReadFrom, route: bytes = b"") -> list[Part]:
+        encoded = msgspec.json.encode(query)
+        reply = await self._store.ask("select", read_from=read_from, ts=self.ts, query=encoded, route=route)
+        self.read_sources += reply.sources
+        return [msgspec.json.decode(each, type=Part) for each in cast("GoReply", reply).records]
+
+
+class GoReplicaSnapshot(GoSnapshot):
+    """A snapshot whose batch gets ask only one replica for the keys of its region. Leaders answer other gets."""
 
     def __init__(self, store: DriverStore, ts: int, replica: SafeReplica) -> None:
         super().__init__(store, ts, "leader")
         self._replica = replica
+
+    async def select(self, query: Query) -> list[Part]:
+        """Return the answers to a stale read that prefers the replica's store."""
+        return await self._select(query, "stale", self._replica.route)
 
     async def batch_get(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
         """Read several keys; absent keys are left out. The replica is asked first, before it can catch up."""

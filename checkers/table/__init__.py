@@ -1,0 +1,1 @@
+"""Judges the answers of the coprocessor in the workload ``table``."""

@@ -1,0 +1,189 @@
+"""Checks that each answer of the coprocessor equals what the transfers imply at its timestamp.
+
+The index and the table are both compared with the transfers, so they must agree with each other too.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from quorumquake.checkers.evidence import FoundAnomalies
+from quorumquake.checkers.table.answers import Difference, compare
+from quorumquake.checkers.table.ledger import Accounts, Ledger, Transfer
+from quorumquake.harness.core.facts import Facts
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import FAIL, OK, Op
+from quorumquake.harness.core.selects import KIND_WORDS, PARTS, SELECT, TABLE, Part, Query, is_select
+from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.history.history import History
+
+WRONG_ANSWERS: Final = ("wrong-rows", "wrong-index", "wrong-sum", "stale-cache", "damaged-answer")
+MOST_IN_DOUBT: Final = 8  # transfers; the checker tries each combination of their outcomes
+
+_WIDTHS: Final = {"rows": 3, "lookup": 3, "accounts": 1}  # the rows of all other queries have two numbers
+_REFUSED: Final = "the store refused the query: "
+
+
+class Tally(msgspec.Struct, omit_defaults=True):
+    """What the checker has judged. It is in the verdict's ``details``.
+
+    Attributes:
+        selects: the judged selects, by their kind.
+        answers: the answers that they consist of.
+        pages, batched, cached, chunks: how many answers were a page, batched, a hit of the cache, or in chunks.
+        looked_up: the rows that stores have fetched for index lookups.
+        in_doubt: the selects that were not judged, because too many transfers had an unknown outcome.
+        refusals: how often a store has refused a query with each message.
+    """
+
+    selects: dict[str, int] = {}
+    answers: int = 0
+    pages: int = 0
+    batched: int = 0
+    cached: int = 0
+    chunks: int = 0
+    looked_up: int = 0
+    in_doubt: int = 0
+    refusals: dict[str, int] = {}
+
+    def add(self, query: Query, parts: Sequence[Part]) -> None:
+        """Count a judged select."""
+        self.selects[query.kind] = self.selects.get(query.kind, 0) + 1
+        self.answers += len(parts)
+        self.pages += sum(part.is_page for part in parts)
+        self.batched += sum(part.batched for part in parts)
+        self.cached += sum(part.cached_at > 0 for part in parts)
+        self.chunks += len(parts) * query.chunks
+        self.looked_up += sum(len(part.rows) for part in parts) * (query.kind == "lookup")
+
+
+class _Select(NamedTuple):
+    ts: int
+    op: Op
+    query: Query
+    parts: list[Part]
+
+
+class _Wrong(NamedTuple):
+    part: Part
+    difference: Difference
+    writer: int = -1  # the position of the last transfer of the difference's account
+
+
+class TableChecker:
+    """Judges the selects of a history.
+
+    Args:
+        balances: the first balance of each account.
+        names: the name of the store at each address.
+    """
+
+    name = TABLE
+
+    def __init__(self, balances: Sequence[int], names: Mapping[str, str]) -> None:
+        self._balances = balances
+        self._names = names
+
+    def check(self, history: Any, context: CheckContext) -> Verdict:
+        """Return the verdict. It is unknown unless a select after the faults was judged."""
+        del context
+        ops = [op for op in history.ops() if is_select(op)]
+        selects = sorted((_parse(history, op) for op in ops if op.type == OK), key=lambda each: each.ts)
+        evidence, ledger = FoundAnomalies(), Ledger(history, self._balances)
+        tally = Tally(refusals=dict(Counter(_refusals(ops)).most_common(5)))
+        doubt = "no select has succeeded after the faults"
+        for select in selects:
+            wrong = _judge(select, ledger)
+            if wrong is None:
+                tally.in_doubt += 1
+                continue
+            tally.add(select.query, select.parts)
+            doubt = "" if select.op.value.get("final") else doubt
+            if wrong:
+                self._report(evidence, int(history.pair[select.op.index]), select, wrong[0])
+        return evidence.verdict(self.name, doubt, details=msgspec.to_builtins(tally))
+
+    def _report(self, evidence: FoundAnomalies, invocation: int, select: _Select, wrong: _Wrong) -> None:
+        query, (part, difference, writer) = select.query, wrong
+        store = self._names.get(part.store, part.store)
+        source = f"the answer that the client had cached at {part.cached_at}" if part.cached_at else "a new answer"
+        text = (
+            f"{describe_query(query)} {difference.words}. It read at timestamp {select.ts}. "
+            f"For region {part.region}, {store} {'confirmed' if part.cached_at else 'computed'} {source}, "
+            f"{_how(query, part)}."
+        )
+        accounts = () if difference.account is None else (difference.account,)
+        facts = Facts(kind=query.kind, nodes=(store,), regions=(part.region,), keys=accounts, timestamps=(select.ts,))
+        evidence.add_stated(_name_of(query, part), [invocation, *[writer] * (writer >= 0)], text, facts)
+
+
+def _parse(history: History, op: Op) -> _Select:
+    try:
+        query, parts = msgspec.convert(op.value[SELECT], Query), msgspec.convert(op.value.get(PARTS), list[Part])
+        select = _Select(msgspec.convert(op.value.get("ts"), int), op, query, parts)
+        for part in parts:
+            bytes.fromhex("".join(f"{each} " for each in part.span))
+    except ValueError as error:
+        raise history.malformed(op.index, f"it is no select: {error}") from None
+    if any(len(row) != _WIDTHS.get(query.kind, 2) for part in parts for row in part.rows):
+        raise history.malformed(op.index, f"its rows do not fit a {KIND_WORDS[query.kind]}")
+    return select
+
+
+def _refusals(ops: Sequence[Op]) -> Iterator[str]:
+    messages = (str(op.error[-1]) for op in ops if op.type == FAIL and isinstance(op.error, list))
+    return (each.removeprefix(_REFUSED) for each in messages if each.startswith(_REFUSED))
+
+
+def _judge(select: _Select, ledger: Ledger) -> list[_Wrong] | None:
+    """Return the wrong answers under the outcomes that explain most answers; None if too many are in doubt."""
+    if damaged := [part for part in select.parts if part.damage]:
+        return [_Wrong(part, Difference(f"got a damaged answer: {part.damage}")) for part in damaged]
+    in_doubt = ledger.advance(select.ts, select.op.index)
+    fewest = _wrong_answers(select, ledger.accounts, ())
+    if fewest and len(in_doubt) > MOST_IN_DOUBT:
+        return None
+    for size in range(1, len(in_doubt) + 1):
+        for committed in itertools.combinations(in_doubt, size):
+            if not fewest:
+                return []
+            fewest = min(fewest, _wrong_answers(select, ledger.accounts, committed), key=len)
+    return fewest
+
+
+def _wrong_answers(select: _Select, certain: Accounts, committed: Sequence[Transfer]) -> list[_Wrong]:
+    accounts = dict(certain)
+    for transfer in committed:
+        transfer.apply(accounts)
+    differences = ((part, compare(select.query, part, accounts)) for part in select.parts)
+    return [
+        _Wrong(part, found, accounts[found.account].writer if found.account in accounts else -1)
+        for part, found in differences
+        if found
+    ]
+
+
+def _name_of(query: Query, part: Part) -> str:
+    if part.damage:
+        return "damaged-answer"
+    if part.cached_at:
+        return "stale-cache"
+    return "wrong-sum" if query.adds_up else "wrong-index" if query.uses_index else "wrong-rows"
+
+
+def describe_query(query: Query) -> str:
+    """Return ``a descending scan of the index with a limit of 7``."""
+    words = f"{'descending ' * query.desc}{KIND_WORDS[query.kind]}"
+    limit = f" with a limit of {query.limit}" if query.limit else ""
+    return f"{'an' if words.startswith('i') else 'a'} {words}{limit}"
+
+
+def _how(query: Query, part: Part) -> str:
+    ways = [f"as a {part.served_as} read", "in chunks" if query.chunks else "in datums"]
+    return listed([*ways, *["as a page"] * part.is_page, *["for a batched task"] * part.batched])

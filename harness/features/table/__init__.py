@@ -1,0 +1,1 @@
+"""What the workload ``table`` adds to a run: its checker, and the in-memory engine."""

@@ -1,0 +1,92 @@
+"""Joins the checker of selects, the in-memory engine and their section of the report to a run of ``table``."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from quorumquake.checkers.incidents.diagnosis import node_names
+from quorumquake.checkers.table.checker import TableChecker
+from quorumquake.harness.config.options import SERVERS, RunOptions, RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import Checker, Section, Workload
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.selects import TABLE
+from quorumquake.harness.core.shipped import shipped_findings
+from quorumquake.harness.core.time import Clock
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import CheckCase, Feature, ServerNeeds
+from quorumquake.harness.features.table.engine import engine_settings, load_and_evict
+from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
+from quorumquake.reports.table import table_sections
+from quorumquake.workloads.table import ENGINE_MB, LOOKUPS
+
+if TYPE_CHECKING:
+    from quorumquake.workloads.table import Table
+
+_PANIC: Final = "index-lookup-panic"
+
+
+class TableReads(Feature):
+    """Fits the selects to the release, moves the table in and out of the engine, and judges the answers."""
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.workload == TABLE
+
+    @staticmethod
+    def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
+        if workload != TABLE or not given.get("only-new"):
+            return {}
+        has_bug = shipped_findings()[_PANIC].is_expected_in(given.get("version", SERVERS["version"].default))
+        return {"workload-opt": {LOOKUPS: "off"}} if has_bug else {}
+
+    @staticmethod
+    def server_needs(options: RunOptions) -> ServerNeeds:
+        if options.workload != TABLE or not (capacity_mb := options.workload_options[ENGINE_MB]):
+            return ServerNeeds()
+        return ServerNeeds({f"{ENGINE_MB} asks for the in-memory engine": partial(engine_settings, capacity_mb)})
+
+    def refuse(self, workload: Workload) -> None:
+        if library := self.spec.library:
+            raise UsageError(f"the workload {TABLE} does not work with {library.title}; it needs the pinned client-go")
+        if self.spec.workload_options[ENGINE_MB] and self.spec.api_version == 2:
+            raise UsageError(f"TiKV has no in-memory engine with API version 2: omit {ENGINE_MB}")
+
+    def notes(self) -> list[str]:
+        if self.spec.only_new and self.spec.workload_options[LOOKUPS] == "off":
+            bug = shipped_findings()[_PANIC]
+            return [f"untested, because of a known bug: index lookups in the store ({bug.link})"]
+        return []
+
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
+
+        versions = releases.versions_by_store(self.run.cluster.describe()).values()
+        if any(releases.lacks(each, releases.INDEX_LOOKUP) for each in versions):
+            cast("Table", self.run.workload).queries.has_lookups = False
+        yield
+
+    async def background_task(self, clock: Clock, origin_ns: int) -> None:
+        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check imports no cluster)
+        from quorumquake.cluster.tikv.pd_api import PdApi  # noqa: PLC0415
+
+        api = PdApi(self.run.cluster.pd_addresses, access=Access.of(self.spec))
+        try:
+            await load_and_evict(api, self.run.workload.split_keys(), Streams(self.spec.seed)("engine"), clock)
+        finally:
+            await api.close()
+
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
+        if case.in_progress:
+            return checkers
+        stored = read_if_sound(case.folder.spec, dict[str, Any]) if case.folder else None
+        names = node_names((stored or {}).get("description"), case.history)
+        return [*checkers, TableChecker(cast("Table", case.workload).set_up(), names)]
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        return table_sections(results)
