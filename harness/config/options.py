@@ -226,8 +226,8 @@ class RunOptions:
     locks: str | None = load_option(
         None,
         choice("optimistic", "pessimistic", "fair", MIXED),
-        "How transactions lock; mixed leaves out fair. [default: mixed for bank, pessimistic for cache, else"
-        " optimistic; in SQL as the level requires]",
+        "How transactions lock; mixed leaves out fair. [default: mixed for bank, mixed for table, pessimistic for"
+        " cache, else optimistic; in SQL as the level requires]",
         off=None,
     )
     commit: str = load_option(

@@ -222,6 +222,7 @@ TRIALS = {
     "lockstep": Fuzz("--time-limit 30", (second_version,)),
     "lockstep-keyspace": Fuzz("--keyspace DEFAULT --time-limit 30", (second_version,)),
     "requests-report": RequestsReport(),
+    "table": Run(f"quorumquake run table {_IN_DOCKER} --deep --only-new --workload-opt engine_mb=4 --time-limit 70"),
     "storm": Run(f"quorumquake run storm {_IN_DOCKER} --only-new --time-limit 60", needs=(local_engine,)),
     "leaks": Run(
         f"quorumquake run bank {_IN_DOCKER} --deep --change-feed --leaks fail --only-new --time-limit 40",
@@ -306,6 +307,13 @@ TRIALS = {
     ),
     "read-panic": Run(
         f"quorumquake run --scenario {_EXAMPLES}/follower-read-panic.toml",
+        ExitCode.ANOMALY,
+        "server-crash",
+        (local_engine,),
+        is_finding=True,
+    ),
+    "lookup-panic": Run(
+        "quorumquake run table --cluster docker --deep --time-limit 120",
         ExitCode.ANOMALY,
         "server-crash",
         (local_engine,),

@@ -60,7 +60,7 @@ class RowCodec(RecordCodec):
 
     def note_of(self, record: AccountRecord) -> bytes:
         """Return the last column of a record's row."""
-        noise = hashlib.shake_128(f"{self._run_id} {record.row()}".encode())
+        noise = hashlib.shake_128(str(record.row()).encode())
         draw, which = divmod(int.from_bytes(noise.digest(4)), len(_NOTE_SIZES))
         sizes = _NOTE_SIZES[which]
         return noise.digest(sizes[draw % len(sizes)])

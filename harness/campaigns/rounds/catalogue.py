@@ -15,6 +15,7 @@ from quorumquake.harness.campaigns.rounds.sorts.outage import WithOutage
 from quorumquake.harness.campaigns.rounds.sorts.programs import Programs
 from quorumquake.harness.campaigns.rounds.sorts.single_requests import SingleRequests
 from quorumquake.harness.campaigns.rounds.sorts.storms import Storms
+from quorumquake.harness.campaigns.rounds.sorts.tables import Tables
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import printable
@@ -31,6 +32,7 @@ SORTS: Final[tuple[Sort, ...]] = (
     WithBackups(),
     WithOutage(),
     Disasters(),
+    Tables(),
     Guided(),  # the usual sort, which stays the last
 )
 

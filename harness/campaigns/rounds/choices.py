@@ -61,7 +61,7 @@ OF_WORKLOADS: Final[Mapping[str, Choices]] = {
     TABLE: {"lock_runs": (0, 0, LONG_RUN), ENGINE_MB: (0, 1, 4, 4)},  # 1 MB makes the engine evict by itself
     RAW: {"keys": (8, 8, 100), "batch": (4, 100), "arguments": ("plain", "extreme")},
 }
-_NOT_WITH_TABLE: Final = ("value-size", "change-feed", "backups")
+NOT_WITH_TABLE: Final = ("value-size", "change-feed", "backups")
 _LIMITS_AT_ONCE: Final = (0, 1, 2, 3, 3)  # many together would leave few operations
 
 _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides raft and churn
@@ -80,8 +80,7 @@ def possible_workloads(given: Mapping[str, Any], lacking: Sequence[Any], nemeses
     """Return the workloads to draw from, each repeated according to its weight."""
     asks_for_transactions = any(name in given for name in (*OF_TRANSACTIONS, "backups") if name != "value-size")
     raw = [RAW] if nemeses_for(RAW, nemeses) and not asks_for_transactions else []
-    table = [] if any(given.get(name) for name in _NOT_WITH_TABLE) else [TABLE]
-    return [name for name in (*WORKLOADS, WEAK_READS, *raw, *table) if name not in lacking]
+    return [name for name in (*WORKLOADS, WEAK_READS, *raw) if name not in lacking]
 
 
 def nemeses_for(workload: str, nemeses: Sequence[str], named: Sequence[str] = ()) -> list[str]:
@@ -171,7 +170,7 @@ def open_options(workload: str, given: Mapping[str, Any], lacking: Sequence[Any]
     if traits.has_transactions:
         choices |= OF_TRANSACTIONS
     if workload == TABLE:
-        choices = {name: values for name, values in choices.items() if name not in _NOT_WITH_TABLE}
+        choices = {name: values for name, values in choices.items() if name not in NOT_WITH_TABLE}
     if workload == RAW and given.keys().isdisjoint((*CLIENT, *WITH_STORE_SETTINGS)) and not _lacks_keyspaces(given):
         choices[API_VERSION] = (1, 2)
     if given.get("commit") == "pipelined":  # it decides how transactions lock, and TiCDC does not support it

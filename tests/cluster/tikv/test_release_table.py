@@ -13,6 +13,7 @@ from quorumquake.cluster.tikv.varied_settings import HANG_TIMEOUT, draw_settings
 from quorumquake.harness.config.given_options import docker_options
 from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.steps import KINDS
+from quorumquake.harness.features.table.engine import engine_settings
 from quorumquake.nemesis.failpoint_faults import FailpointDelay, FailpointPanic
 from quorumquake.nemesis.setting_faults import VALUES
 
@@ -37,6 +38,7 @@ def test_the_table_has_exactly_the_settings_that_stores_can_get():
     used = {*VALUES, *draw_settings(1, {}, varies_log=True, has_outages=True)}
     used |= {key for name in ("deep", "restored", "api-v1", "api-v2") for key, _ in each_setting(layer_named(name))}
     used |= set(settings(setup_of("", EVERY_NEED, small_limits=ALL_LIMITS, tick_ms=400)))
+    used |= set(engine_settings(4, {}))
     assert used == releases.SETTINGS
 
 

@@ -110,11 +110,16 @@ func (s *read) step() error {
 	if answer.RegionError != nil { // client-go has dropped the region from its cache if that is outdated
 		return s.backoff.Backoff(tikv.BoRegionMiss(), errors.New(answer.RegionError.String()))
 	}
-	if err := s.acceptBatch(others, answer.BatchResponses, from); err != nil {
+	if err := s.take(e, others, answer, from); err != nil || answer.Locked == nil {
 		return err
 	}
-	if answer.Locked != nil {
-		return s.passLock(answer.Locked)
+	return s.passLock(answer.Locked)
+}
+
+// take adds the parts of an answer: those of the batched tasks, and its own unless it has met a lock.
+func (s *read) take(e *exchange, others []task, answer *coprocessor.Response, from protocol.Source) error {
+	if err := s.acceptBatch(others, answer.BatchResponses, from); err != nil || answer.Locked != nil {
+		return err
 	}
 	if answer.OtherError != "" {
 		return refusal(answer.OtherError)

@@ -1,0 +1,104 @@
+"""Judges answers of a real TiKV, as the Go program has decoded them, also with errors that its test has planted."""
+
+import gzip
+import json
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from quorumquake.checkers.table.checker import TableChecker
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import OK, Op
+from quorumquake.harness.core.selects import KIND_WORDS, Part, Query
+from quorumquake.harness.history.history import History
+from quorumquake.harness.system.go_program import CLIENT
+from quorumquake.workloads.parts.table_client import RowCodec
+from quorumquake.workloads.table import Table
+
+BALANCES = [100] * 80
+
+
+def lines_of(path):
+    return [json.loads(line) for line in gzip.decompress(path.read_bytes()).splitlines()]
+
+
+DECODED = lines_of(CLIENT.sources / "table/testdata/parts.jsonl.gz")
+NAMES = {part["store"]: f"store-{part['store'][-7]}" for each in DECODED for part in each["parts"]}
+
+
+def ops_with(planted=""):
+    parts = {each["select"]: each["parts"] for each in DECODED if each["planted"] in ("", planted)}
+    ops = []
+    for line in lines_of(Path(__file__).with_name("history.jsonl.gz")):
+        value = line["value"]
+        if line["type"] == OK and "select" in value:
+            query, own = msgspec.convert(value["select"], Query), msgspec.convert(parts[value["id"]], list[Part])
+            value["parts"] = json.loads(msgspec.json.encode([RowCodec("any").checked(query, each) for each in own]))
+        ops.append(Op(line["index"], line["time"], line["process"], line["type"], line["f"], value))
+    return ops
+
+
+def verdict_on(ops):
+    return TableChecker(BALANCES, NAMES).check(History.from_ops(ops, Table.encoder), CheckContext())
+
+
+def test_the_real_answers_are_right_and_have_every_form():
+    verdict = verdict_on(ops_with())
+    assert verdict.valid is True
+    assert verdict.details["selects"].keys() == KIND_WORDS.keys()
+    assert all(verdict.details[form] for form in ("pages", "batched", "cached", "chunks", "looked_up"))
+
+
+@pytest.mark.parametrize(
+    ("planted", "anomaly", "words"),
+    [
+        ("stale hit", "stale-cache", "cached at"),
+        ("hit without an offer", "damaged-answer", "offered no"),
+        ("page that claims the rest", "wrong-sum", "but there were"),
+        ("page without progress", "damaged-answer", "page"),
+        ("swapped tasks", "wrong-rows", "account"),
+        ("changed note", "damaged-answer", "no transfer has written"),
+        ("changed sum", "wrong-sum", "but there were"),
+        ("cut rows", "damaged-answer", "end too early"),
+        ("doubled rows", "wrong-index", "index lookup"),
+    ],
+)
+def test_a_planted_error_is_found_and_names_its_store(planted, anomaly, words):
+    verdict = verdict_on(ops_with(planted))
+    assert verdict.counts == {anomaly: 1}
+    (found,) = verdict.anomalies
+    assert words in found.explanation
+    assert found.about.node in NAMES.values()
+    assert found.about.node in found.explanation
+
+
+def test_the_stale_hit_keeps_the_total():
+    (stale,) = (each for each in DECODED if each["planted"] == "stale hit")
+    assert sum(row[1] for part in stale["parts"] for row in part["rows"]) == sum(BALANCES)
+
+
+def test_rows_in_another_order_or_beyond_the_limit_are_wrong():
+    def changed(change):
+        ops = ops_with()
+        selects = (op.value for op in ops if op.type == OK and op.value.get("select", {}).get("limit") == 70)
+        change(
+            next(each for each in selects if each["select"]["kind"] == "index" and len(each["parts"][-1]["rows"]) > 6)
+        )
+        return verdict_on(ops).anomalies[0].explanation
+
+    assert "before account" in changed(lambda value: value["parts"][-1]["rows"].reverse())
+    assert "did not belong" in changed(lambda value: value["select"].update(limit=6))
+
+
+def test_a_run_without_a_select_after_the_faults_is_unknown():
+    assert verdict_on([op for op in ops_with() if not op.value.get("final")]).valid == "unknown"
+
+
+@pytest.mark.parametrize("damage", [{"parts": None}, {"ts": None}, {"select": {"kind": "join", "ranges": []}}])
+def test_a_malformed_select_is_refused(damage):
+    ops = ops_with()
+    next(op for op in ops if op.type == OK and "select" in op.value).value.update(damage)
+    with pytest.raises(UsageError, match="no select"):
+        verdict_on(ops)
