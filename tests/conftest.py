@@ -4,8 +4,10 @@ import gc
 import os
 import shutil
 import signal
+import socket
 
 import pytest
+from docker.transport.unixconn import UnixHTTPConnection
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO, LibraryChoice
@@ -33,6 +35,22 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 gc.set_threshold(10_000)  # new objects between two collections; most of them are freed without one
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # in each process that a test starts, idle threads would spin
 
+
+def _connect_or_close(connection):
+    """Connect as the library of Docker does, which leaves its socket open if there is no engine.
+
+    The garbage collector would report that in some later test.
+    """
+    connection.sock = socket.socket(socket.AF_UNIX)
+    connection.sock.settimeout(connection.timeout)
+    try:
+        connection.sock.connect(connection.unix_socket)
+    except OSError:
+        connection.close()
+        raise
+
+
+UnixHTTPConnection.connect = _connect_or_close
 
 SERVERS = {"docker_engine", "standin_binaries", "fake_cluster", "shared_lab"}
 # Libraries leave a socket open if a server ends at the wrong moment. The last lines of pytest list that.

@@ -17,7 +17,8 @@ from quorumquake.reports.story.events import lines_naming, region_events, region
 from quorumquake.reports.story.faults import split_faults
 from quorumquake.reports.story.model import Step, Story
 
-_STATE: Final = re.compile(r'"ime update region meta state".*\[new_state=(\w+)\]')
+_CHANGED: Final = "ime update region meta state"
+_STATE: Final = re.compile(r"\[new_state=(\w+)\].*\[region_id=(\d+)\]")
 _STARTED: Final = "Welcome to TiKV"
 _LOADED: Final = "Active"
 _EVENTS: Final = 6
@@ -36,7 +37,8 @@ def add_select(story: Story, anomaly: Anomaly, history: History, logs: NodeLogs 
     story.logs = lines[-_LINES:]
     starts = (line.time for line in lines_naming(logs, [_STARTED], end.time) if line.node == store)
     started = max(starts, default=-math.inf)  # a new process has an empty engine
-    states = [(line.time, state[1]) for line in lines if line.time > started and (state := _STATE.search(line.text))]
+    own = (line for line in lines_naming(logs, [_CHANGED], end.time) if line.node == store and line.time > started)
+    states = [(line.time, found[1]) for line in own if (found := _STATE.search(line.text)) and int(found[2]) == region]
 
     cache = "The cache answered." if anomaly.name == "stale-cache" else "The cache did not answer."
     story.observed = [cache, *([_engine_words(store, region, states, call.time)] if logs else [])]

@@ -58,8 +58,9 @@ def test_a_search_returns_to_the_nemesis_that_reaches_new_states(tmp_path):
 
 
 def test_a_search_soon_tries_every_workload(tmp_path):
-    assert {each.recipe.workload for each in search(tmp_path, 15).rounds} == {
+    assert {each.recipe.workload for each in search(tmp_path, 20).rounds} == {
         "bank",
+        "table",
         "weak-reads",
         "register",
         "scans",

@@ -94,7 +94,7 @@ def test_the_variant_of_a_focused_round_in_an_older_tally_is_focused_and_says_wh
 
 
 def test_a_rule_gets_only_its_first_variant_before_each_sort_has_had_a_round():
-    tally = replace(search_after(broken()), sorts_drawn={"bank": 1, "guided": 1})
+    tally = replace(search_after(broken()), sorts_drawn={"bank": 1, "table": 1, "guided": 1})
     assert [bool(each.purpose) for each in drawn(tally, 6)] == [True, False, False, False, True, True]
 
 

@@ -23,7 +23,7 @@ from tests.support.scripted_worker import Scripted
 
 pytestmark = pytest.mark.usefixtures("assumed_engine")
 
-OPENING = ["bank", "single-requests", "storm", "focused", "programs", "backups", "outage", "guided"]
+OPENING = ["bank", "single-requests", "storm", "focused", "programs", "backups", "outage", "table", "guided"]
 THEMES = {"storm": ("drawn programs",), "backups": ("backups",), "outage": tuple(OUTAGES)}
 
 
@@ -68,8 +68,8 @@ def test_ten_minutes_have_the_best_sorts_and_name_the_others(search, tmp_path):
     tally, _ = search(600)
     assert sorts_in(tally) == OPENING[:6]
     summary = summarise_search(tmp_path, tally, ExitCode.VALID)
-    assert summary.untried == ["outages", "other workloads"]
-    assert "no round had outages or other workloads" in rounds_text(summary)
+    assert summary.untried == ["outages", "the table", "other workloads"]
+    assert "no round had outages, the table or other workloads" in rounds_text(summary)
 
 
 @pytest.mark.parametrize("slow", [{1: 125}, {1: 400}, {2: 125}, {1: 125, 2: 60}, {6: 90}])

@@ -8,6 +8,8 @@ import shutil
 import pytest
 from msgspec.structs import replace
 
+from quorumquake.checkers.shipped.record import RunRecord
+from quorumquake.checkers.shipped.runs import recognise_anomaly
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
@@ -125,6 +127,28 @@ def test_the_same_assertion_without_that_request_is_new(folder, line, requests):
     write_trace(folder, requests)
     code, label = crashed(folder, line)
     assert (code, label.id, label.relation) == (ExitCode.ANOMALY, "read-index-panic", "resembles")
+
+
+OF_SCAN = panic("assertion failed: !__self.is_ended", "components/tidb_query_executors/src/util/scan_executor.rs")
+
+
+@pytest.mark.parametrize(
+    ("kind", "request_", "is_proved"),
+    [
+        ("lookup", read(type="Cop", start_ts=7), True),
+        ("index", read(type="Cop", start_ts=7), False),
+        ("lookup", read(type="Cop", start_ts=8), False),
+        ("lookup", read(type="Cop", start_ts=7, store=NODES["kv2"]), False),
+        ("lookup", read(type="Cop", start_ts=7, error="Locked", detail=""), False),
+    ],
+)
+def test_a_panic_of_a_scan_is_known_only_with_an_unanswered_lookup(folder, kind, request_, is_proved):
+    write_trace(folder, [request_])
+    history = History.from_ops([Op(0, 0, 0, INVOKE, "read", {"select": {"kind": kind}, "ts": 7})], PlainEncoder())
+    record = RunRecord(history, {"TiKV": ["8.5.8"]}, folder=folder, addresses={"kv1": [NODES["kv1"]]})
+    crash = Anomaly("server-crash", [], "", end_ns=END, facts=Facts.of_crash("kv1", OF_SCAN))
+    label = recognise_anomaly(crash, record, {})
+    assert (label.id, label.relation) == ("index-lookup-panic", "matches" if is_proved else "resembles")
 
 
 @pytest.mark.parametrize("version", ["7.5.4", "8.1.1", "8.4.0"])

@@ -59,7 +59,7 @@ var plants = []struct {
 		return e.offered == nil
 	}},
 	{"page that claims the rest", func(e *exchange, answer *coprocessor.Response) bool {
-		isPage := answer.Range != nil && e.query.Kind == "index-sum"
+		isPage := answer.Range != nil && len(e.ranges.within(string(answer.Range.End), afterAll)) > 1
 		answer.Range = nil
 		return isPage
 	}},
