@@ -11,7 +11,7 @@ from quorumquake.checkers.seen import SeenAccount, records_of
 from quorumquake.checkers.txn.explain import micro_op_text
 from quorumquake.harness.config.option_types import is_trace_url
 from quorumquake.harness.core.op import Op, is_txn, label_of
-from quorumquake.harness.core.selects import KIND_WORDS, SELECT
+from quorumquake.harness.core.selects import SELECT, kind_words
 from quorumquake.harness.core.text import ELLIPSIS, instant, period, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import PLACEHOLDER, TRACE_SEED, trace_id
@@ -137,7 +137,7 @@ def title_of(op: Op) -> str:
     if type(amount) is int and isinstance(source, (int, str)) and isinstance(target, (int, str)):
         return printable(f"{op.f} {amount}: {source} {_ARROW} {target}", 60)
     if op.f == "read" and isinstance(query := value.get(SELECT), dict):
-        return f"select: {KIND_WORDS.get(query.get('kind'), 'unknown')}"
+        return f"select: {kind_words(query.get('kind'))}"
     if op.f == "read" and isinstance(value.get("via"), str):
         return f"{'final read' if value.get('final') is True else 'read'} by {_VIA.get(value['via'], value['via'])}"
     if op.f == "read" and isinstance(op.value, list) and op.value[1:] == [None]:  # null stands for the result

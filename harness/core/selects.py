@@ -90,6 +90,11 @@ class Part(msgspec.Struct, frozen=True, omit_defaults=True):
     damage: str = ""
 
 
+def kind_words(kind: object) -> str:
+    """Return the words for the kind of a query, which a file may have in any form."""
+    return next((words for each, words in KIND_WORDS.items() if each == kind), "query")
+
+
 def is_select(op: Op) -> bool:
     """Return whether an entry of a history is of a select."""
     return op.f == READ and isinstance(op.value, dict) and SELECT in op.value

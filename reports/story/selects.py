@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 from quorumquake.harness.core.op import label_of
-from quorumquake.harness.core.selects import KIND_WORDS
+from quorumquake.harness.core.selects import kind_words
 from quorumquake.harness.core.text import instant, upper_first
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.faults import faults_of, in_force
@@ -47,7 +47,7 @@ def add_select(story: Story, anomaly: Anomaly, history: History, logs: NodeLogs 
     where = f"region {region}"
     events = [event.step(is_central=True) for event in region_events(lines)]
     events += [Step(time, store, f"in-memory engine: {state}", where, is_from_log=True) for time, state in states]
-    kind = next((words for each, words in KIND_WORDS.items() if each == facts.kind), facts.kind)
+    kind = kind_words(facts.kind)
     request = Step(
         call.time, label_of(call, anomaly.ops[0]), kind, f"{store}, {where}", f"wrong, by {instant(end.time)}"
     )

@@ -17,7 +17,7 @@ from quorumquake.harness.system.go_program import CLIENT
 from quorumquake.workloads.parts.table_client import RowCodec
 from quorumquake.workloads.table import Table
 
-BALANCES = [100] * 80
+BALANCES = [100] * 90
 
 
 def lines_of(path):
@@ -56,7 +56,7 @@ def test_the_real_answers_are_right_and_have_every_form():
     [
         ("stale hit", "stale-cache", "cached at"),
         ("hit without an offer", "damaged-answer", "offered no"),
-        ("page that claims the rest", "wrong-sum", "but there were"),
+        ("page that claims the rest", "wrong-index", "left out account"),
         ("page without progress", "damaged-answer", "page"),
         ("swapped tasks", "wrong-rows", "account"),
         ("changed note", "damaged-answer", "no transfer has written"),
@@ -76,7 +76,7 @@ def test_a_planted_error_is_found_and_names_its_store(planted, anomaly, words):
 
 def test_the_stale_hit_keeps_the_total():
     (stale,) = (each for each in DECODED if each["planted"] == "stale hit")
-    assert sum(row[1] for part in stale["parts"] for row in part["rows"]) == sum(BALANCES)
+    assert sum(row[0] for part in stale["parts"] for row in part.get("rows", ())) == sum(BALANCES)
 
 
 def test_rows_in_another_order_or_beyond_the_limit_are_wrong():

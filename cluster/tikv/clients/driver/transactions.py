@@ -217,7 +217,7 @@ class DriverSnapshot(_Reads):
     def __init__(self, store: DriverStore, ts: int, read_from: ReadFrom) -> None:
         super().__init__()
         self._store = store
-        self._read_from = read_from
+        self._read_from: ReadFrom = read_from
         self.ts = ts
         self.read_sources: list[ReadSource] = []
 

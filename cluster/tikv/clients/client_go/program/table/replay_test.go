@@ -47,8 +47,8 @@ var plants = []struct {
 	change plant
 }{
 	{"stale hit", func(e *exchange, answer *coprocessor.Response) bool {
-		if e.query.Kind != "rows" || e.query.Limit > 0 || e.query.Ranges[0][0] > -2 || e.offered == nil ||
-			answer.IsCacheHit || bytes.Equal(answer.Data, e.offered.answer.Data) {
+		if e.query.Kind != "index" || e.query.Limit > 0 || e.query.Ranges[0][0] > -2 || e.offered == nil ||
+			answer.IsCacheHit || !movesOnlyWithin(e.offered.answer.Data, answer.Data) {
 			return false
 		}
 		*answer = coprocessor.Response{IsCacheHit: true}
@@ -59,7 +59,7 @@ var plants = []struct {
 		return e.offered == nil
 	}},
 	{"page that claims the rest", func(e *exchange, answer *coprocessor.Response) bool {
-		isPage := answer.Range != nil && len(e.ranges.within(string(answer.Range.End), afterAll)) > 1
+		isPage := answer.Range != nil && e.query.Kind == "index" && e.query.Limit == 0
 		answer.Range = nil
 		return isPage
 	}},
@@ -81,6 +81,18 @@ var plants = []struct {
 	{"changed sum", inRows("sum", func(rows []byte) []byte { rows[len(rows)-1] ^= 1; return rows })},
 	{"cut rows", inRows("lookup", func(rows []byte) []byte { return rows[:len(rows)-1] })},
 	{"doubled rows", inRows("lookup", func(rows []byte) []byte { return append(rows, rows...) })},
+}
+
+// movesOnlyWithin reports whether two answers of the index differ, but have the same total.
+func movesOnlyWithin(old, new []byte) bool {
+	total := func(data []byte) (sum int64) {
+		entries, _, _ := decodeAnswer(data, entryTypes)
+		for _, each := range entries {
+			sum += each[0]
+		}
+		return sum
+	}
+	return !bytes.Equal(old, new) && total(old) == total(new)
 }
 
 // inRows changes the first chunk of datums in an answer to this kind of query, and drops all else.
