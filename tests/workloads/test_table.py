@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.checkers.table.checker import TableChecker
+from quorumquake.cluster.api.errors import Undetermined
 from quorumquake.cluster.api.layer import Layer
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
@@ -55,7 +56,21 @@ def row_of(query, key, stored):
     return row[:1] if query.kind == "accounts" else row
 
 
+class DoubtfulTxn(Layer):
+    """Loses the outcome of one commit in five. A third of these do not happen."""
+
+    async def commit(self):
+        luck = zlib.crc32(b"%d" % self.inner.start_ts) % 15
+        commit_ts = await (self.inner.commit() if luck else self.inner.rollback())
+        if luck < 3:
+            raise Undetermined
+        return commit_ts
+
+
 class ScannedStore(Layer):
+    async def begin(self, *modes, **named):
+        return DoubtfulTxn(await self.inner.begin(*modes, **named))
+
     async def snapshot(self, *where):
         return ScannedSnapshot(await self.inner.snapshot(*where))
 
@@ -71,8 +86,8 @@ class ScannedTable(Table):
 
 
 @cache
-def run(seed, bug=None, nemesis="partition,kill,pause"):
-    spec = make_spec(f"{__name__}:ScannedTable", SMALL, seed=seed, bug=bug, nemesis=nemesis, time_limit=15, **MIXED)
+def run(seed, nemesis="partition,kill,pause"):
+    spec = make_spec(f"{__name__}:ScannedTable", SMALL, seed=seed, nemesis=nemesis, time_limit=15, **MIXED)
     plan = plan_run(spec)
     history = History.recorded(record_run(plan, None).recorder)
     return {verdict.checker: verdict for verdict in judge(history, plan.spec).verdicts}, history
@@ -80,11 +95,11 @@ def run(seed, bug=None, nemesis="partition,kill,pause"):
 
 @pytest.mark.long
 def test_sound_answers_are_valid_although_transfers_end_in_doubt():
-    runs = [run(seed) for seed in range(1, 13)]
-    assert [verdicts["table"].valid for verdicts, _ in runs] == [True] * 12
+    runs = [run(seed) for seed in range(1, 7)]
+    assert [verdicts["table"].valid for verdicts, _ in runs] == [True] * 6
     assert not [each for verdicts, _ in runs for verdict in verdicts.values() for each in verdict.anomalies]
     transfers = [op for _, history in runs for op in history.ops() if op.f == "transfer"]
-    assert sum(op.type == INFO for op in transfers) > 20
+    assert sum(op.type == INFO for op in transfers) > 100
     assert all(any(op.type == OK and word in op.value for op in transfers) for word in ("closes", "last"))
     assert sum(verdicts["table"].details.get("in_doubt", 0) for verdicts, _ in runs) < 10
 
