@@ -94,6 +94,7 @@ nav:
       - reference/options.md
       - reference/workloads.md
       - reference/payments.md
+      - reference/table.md
       - reference/anomalies.md
       - reference/faults.md
       - reference/disks.md
@@ -103,6 +104,7 @@ nav:
       - reference/settling.md
       - reference/stalls.md
       - reference/drill.md
+      - reference/disasters.md
       - reference/storms.md
       - reference/backups.md
       - reference/change-feed.md

@@ -191,6 +191,13 @@ def test_the_index_has_every_page():
     assert [page.name for page, text in lists.items() if f"]({page.relative_to(DOCS)})" not in text] == ["README.md"]
 
 
+def test_the_menu_of_the_site_has_every_page():
+    """Otherwise `make site` fails. The table of findings lists their pages instead."""
+    menu = (ROOT / "mkdocs.yml").read_text().split()
+    pages = [str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md") if page.parent.name != "findings"]
+    assert [page for page in pages if page not in menu] == []
+
+
 def test_the_drawing_of_a_cluster_names_only_faults_that_exist():
     labels = re.findall(r'class="names"[^>]*>([^<]+)', (DOCS / "images/cluster.svg").read_text())
     assert {"partition", "kill"} <= set(re.findall(r"[\w-]+", " ".join(labels))) <= set(NEMESES)
