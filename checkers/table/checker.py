@@ -74,6 +74,7 @@ class _Wrong(NamedTuple):
     part: Part
     difference: Difference
     writer: int = -1  # the position of the last transfer of the difference's account
+    is_certain: bool = True  # else another answer of its select may be the wrong one
 
 
 class TableChecker:
@@ -110,7 +111,7 @@ class TableChecker:
         return evidence.verdict(self.name, doubt, details=msgspec.to_builtins(tally))
 
     def _report(self, evidence: FoundAnomalies, invocation: int, select: _Select, wrong: _Wrong) -> None:
-        query, (part, difference, writer) = select.query, wrong
+        query, (part, difference, writer, is_certain) = select.query, wrong
         store = self._names.get(part.store, part.store)
         source = f"the answer that the client had cached at {part.cached_at}" if part.cached_at else "a new answer"
         text = (
@@ -118,6 +119,8 @@ class TableChecker:
             f"For region {part.region}, {store} {'confirmed' if part.cached_at else 'computed'} {source}, "
             f"{_how(query, part)}."
         )
+        if not is_certain:
+            text += " If a transfer without an answer had the other outcome, another answer of this select is wrong."
         accounts = () if difference.account is None else (difference.account,)
         facts = Facts(kind=query.kind, nodes=(store,), regions=(part.region,), keys=accounts, timestamps=(select.ts,))
         evidence.add_stated(_name_of(query, part), [invocation, *[writer] * (writer >= 0)], text, facts)
@@ -142,19 +145,29 @@ def _refusals(ops: Sequence[Op]) -> Iterator[str]:
 
 
 def _judge(select: _Select, ledger: Ledger) -> list[_Wrong] | None:
-    """Return the wrong answers under the outcomes that explain most answers; None if too many are in doubt."""
+    """Return the wrong answers, or None if too many transfers are in doubt."""
     if damaged := [part for part in select.parts if part.damage]:
         return [_Wrong(part, Difference(f"got a damaged answer: {part.damage}")) for part in damaged]
     in_doubt = ledger.advance(select.ts, select.op.index)
-    fewest = _wrong_answers(select, ledger.accounts, ())
-    if fewest and len(in_doubt) > MOST_IN_DOUBT:
-        return None
-    for size in range(1, len(in_doubt) + 1):
+    by_outcomes: list[list[_Wrong]] = []
+    for size in range(len(in_doubt) + 1):
         for committed in itertools.combinations(in_doubt, size):
-            if not fewest:
+            if not (wrong := _wrong_answers(select, ledger.accounts, committed)):
                 return []
-            fewest = min(fewest, _wrong_answers(select, ledger.accounts, committed), key=len)
-    return fewest
+            if len(in_doubt) > MOST_IN_DOUBT:
+                return None
+            by_outcomes.append(wrong)
+    return _to_blame(by_outcomes)
+
+
+def _to_blame(by_outcomes: Sequence[Sequence[_Wrong]]) -> list[_Wrong]:
+    """Return the answers that are wrong whatever the transfers in doubt did.
+
+    If there are none, answers contradict each other. Then blame the fewest, and cached ones before new ones.
+    """
+    likeliest = min(by_outcomes, key=lambda wrong: (len(wrong), sum(not each.part.cached_at for each in wrong)))
+    certain = [each for each in likeliest if all(each.part in (one.part for one in wrong) for wrong in by_outcomes)]
+    return certain or [each._replace(is_certain=False) for each in likeliest]
 
 
 def _wrong_answers(select: _Select, certain: Accounts, committed: Sequence[Transfer]) -> list[_Wrong]:

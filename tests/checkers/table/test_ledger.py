@@ -50,6 +50,21 @@ def test_gets_bound_the_commit(ts, right):
     assert [rows for rows in (BEFORE, AFTER, TORN) if check(*history, select(ts, rows)).valid] == right
 
 
+@pytest.mark.parametrize("cached", [0, 1])
+def test_of_two_answers_that_contradict_each_other_the_cached_one_is_blamed_with_a_caveat(cached):
+    torn = select(50, TORN)
+    torn[2]["parts"][cached]["cached_at"] = 40
+    (anomaly,) = check(transfer(), torn).anomalies
+    assert (anomaly.name, anomaly.facts.keys) == ("stale-cache", (cached,))
+    assert "another answer of this select is wrong" in anomaly.explanation
+
+
+def test_an_answer_that_no_outcome_explains_is_blamed_without_a_caveat():
+    (anomaly,) = check(transfer(), select(50, (AFTER[0], [1, 99, 1]))).anomalies
+    assert (anomaly.name, anomaly.facts.keys) == ("wrong-rows", (1,))
+    assert "another answer" not in anomaly.explanation
+
+
 def test_a_transfer_that_failed_or_began_later_excuses_nothing():
     assert check(transfer(), select(50, AFTER)).valid is True
     assert check(transfer(outcome=FAIL), select(50, AFTER)).valid is False
