@@ -2,6 +2,7 @@
 
 import struct
 import zlib
+from copy import deepcopy
 from functools import cache
 
 import pytest
@@ -186,3 +187,13 @@ def test_only_new_leaves_lookups_out_unless_the_user_asks_for_them(options, of_w
 def test_what_does_not_fit_a_table_is_refused(options, named):
     with pytest.raises(UsageError, match=named):
         plan_run(make_spec("table", {"engine_mb": 4}, **options))
+
+
+@pytest.mark.parametrize(("coins", "holds"), [(0, True), (1, "unknown")])
+def test_after_a_wrong_select_no_model_is_said_to_hold(coins, holds):
+    ops = deepcopy(list(run(1, nemesis="none")[1].ops()))
+    answers = (op.value for op in ops if op.type == OK and is_select(op) and op.value["select"]["kind"] == "rows")
+    next(rows for value in answers if (rows := value["parts"][0].get("rows")))[0][1] += coins
+    spec = make_spec("table", SMALL, seed=1, **IN_DOCKER, **MIXED)
+    results = judge(History.from_ops(ops, Table.encoder), spec)
+    assert results.models["snapshot-isolation"] == holds
