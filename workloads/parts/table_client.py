@@ -90,7 +90,10 @@ class TableClient(BankClient):
         self._rows = codec
 
     async def _move(self, txn: Txn, value: dict[str, Any]) -> None:
-        """Also replace the entries of both accounts in the index. Whoever has written a row owns its entries."""
+        """Move the money, and update the index entries of both accounts.
+
+        The entries need no lock of their own, because a transaction changes one only together with its row.
+        """
         await super()._move(txn, value)
         for (account, old, *_), (_, new, *_) in zip(value["read"], value["write"], strict=True):
             if not ("last" in value and account == value["to"] and old == 0):  # a closed account has no entry

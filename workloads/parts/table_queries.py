@@ -54,11 +54,8 @@ class Queries:
         ranges = _draw_ranges(draw, self._balances if query.uses_index else self._accounts)
         limit = 0 if query.adds_up else draw.choice(_LIMITS)
         if query.kind == "lookup":  # a store looks up in several rounds only if it scans many entries
-            return (
-                replace(query, cache=False)
-                if draw.chance(1, 2)
-                else replace(query, ranges=ranges, limit=limit, cache=False)
-            )
+            whole = replace(query, cache=False)
+            return whole if draw.chance(1, 2) else replace(whole, ranges=ranges, limit=limit)
         desc = not query.adds_up and draw.chance(1, 2)
         return replace(query, ranges=ranges, limit=limit, desc=desc, page=draw.choice(_PAGES))
 
