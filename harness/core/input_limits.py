@@ -87,6 +87,9 @@ YAML_SIZE: Final = InputLimit(2, MIB)
 YAML_VALUES: Final = InputLimit(200_000, "keys and values")  # an alias counts as all that it stands for
 YAML_NESTING: Final = InputLimit(40, "levels")
 
+# Diffs.
+DIFF_SIZE: Final = InputLimit(16, MIB)  # a tally stores the diff
+
 # The other files of a run folder, and tallies.
 RECORD_SIZE: Final = InputLimit(256, MIB, "QUORUMQUAKE_MAX_RECORD_MIB")
 RECORD_NESTING: Final = InputLimit(600, "levels")  # results quote the values of a history
