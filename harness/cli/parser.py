@@ -159,7 +159,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
         cluster = load("campaigns.tally").cluster_to_continue(Path(folder), cluster)
     if cluster == NEW_IN_DOCKER:
         return load("campaigns.rounds.command").explore_in_docker(workload, typed, junit)
-    if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus") if name in typed]:
+    if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus", "diff") if name in typed]:
         raise UsageError(f"--{idle[0]} needs {DOCKER}")
     if workload is None and not folder:
         raise UsageError(f"name a WORKLOAD to search the simulated cluster, or search a real TiKV with {DOCKER}")

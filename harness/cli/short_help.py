@@ -64,11 +64,18 @@ SHORT_HELP: Final = {
     "explore": ShortHelp(
         (
             "explore --cluster docker --version v8.5.8 --only-new",
-            "explore --kv-binary target/debug/tikv-server --time-limit 10m",
+            "explore --kv-binary ./tikv-server --against ./base --diff pr.diff",
             "explore bank --bug rollback-ignored --until-found",
         ),
-        ("--cluster", "--version", "--kv-binary", "--only-new", "--time-limit", "--until-found", "--resume"),
-        {"--time-limit": "Length of the search."},
+        (
+            *("--cluster", "--version", "--kv-binary", "--against", "--diff"),
+            *("--only-new", "--time-limit", "--until-found", "--resume"),
+        ),
+        {
+            "--against": "List what has changed since this build.",
+            "--diff": "Aim at the code that this diff changes.",
+            "--time-limit": "Length of the search.",
+        },
     ),
     "past-bugs": ShortHelp(
         ("past-bugs --version v8.5.8", "past-bugs tikv-13353 --version v8.5.8"),

@@ -139,6 +139,7 @@ class ExploreOptions(DetailedOutput):
     round_time_s: float | None = docker_option(
         None, DURATION, "Length of each round in Docker. [default: four times its overhead, at least 90s]", off=None
     )
+    diff: str = docker_option("", FILE, "Aim most rounds at the code that this diff changes, and measure if it ran.")
     corpus: str = docker_option("", text("DIR"), "Learn from the earlier searches in this folder, and add this one.")
     resume: str = option("", text("DIR"), "Continue the search that has this folder.")
 
@@ -208,6 +209,8 @@ OF_DRILLS_RUNS: Final = (
 )
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
+FUZZ: Final = options_of(FuzzOptions)
+OF_LOCKSTEP: Final = {name: FUZZ[name] for name in ("against", "changes")}
 OF_RULES: Final = {name: RUN[name] for name in ("record-messages", "broken-rules")}
 # The options of a run that `explore` takes only in Docker, and all that a user can fix for the rounds there.
 ONLY_IN_ROUNDS: Final = (
@@ -216,6 +219,7 @@ ONLY_IN_ROUNDS: Final = (
         for name in ("rate", "value-size", *CLIENT, "client-anomalies", "known", "only-new", "no-keep-data", "backups")
     }
     | OF_RULES
+    | OF_LOCKSTEP
     | ADVISORY
     | SERVERS
 )
@@ -231,7 +235,6 @@ SHRINK: Final = options_of(ShrinkOptions)
 ONLY_FOR_REAL_RUNS: Final = (
     SHRINK | CLIENT | {name: each.with_default("as in the run") for name, each in SERVERS.items()}
 )
-FUZZ: Final = options_of(FuzzOptions)
 # What a continued search for programs keeps. The paths of certificates stay out of its folder.
 FIXED_IN_FUZZ: Final = {
     **{name: RUN[name] for name in ("cluster", "keyspace", "concurrency", "client-anomalies", "known", "only-new")},
