@@ -5,6 +5,7 @@ A proof needs the panic's message, its source file, and a record of what provoke
 
 from __future__ import annotations
 
+import datetime as dt
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -30,6 +31,10 @@ _NO_SNAPSHOT: Final = re.compile(r"unexpected error: .{,200}failed to get snapsh
 _OF_RAFT: Final = re.compile(r"raft[^/]*/(?:[0-9a-f]+/)?src/raft\.rs$")
 _FAILED_SNAPSHOT: Final = "failed to generate snap"
 _ATTEMPTS: Final = 5  # of a leader to write a snapshot
+_OF_SAFE_TS: Final = re.compile(r"(?:^|/)components/raftstore/src/store/worker/check_leader\.rs$")
+_LOGGED_PEER: Final = re.compile(r'\bpeer_id(?:=|":"?)(\d+)')
+_STARTS_DESTROY: Final = re.compile(r'"starts destroy".*\bis_peer_initialized(?:=|":"?)true')
+_DESTROYED: Final = '"peer destroy itself"'
 
 _JUST_BEFORE: Final = 10 * SECOND  # a store prints its backtrace before it ends, and its disk may hold it up
 _LONGEST_READ: Final = 60 * SECOND
@@ -141,3 +146,40 @@ def _failed_snapshots(log: Iterable[str], region: str, panic_logged_at: str) -> 
                 return failures
             failures = []
     return []
+
+
+def asked_for_destroyed_replica(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether the store was destroying an initialized replica when it missed a region's safe timestamp.
+
+    The file of the panic unwraps only that one ``Option``. The store logs its panic after it has collected the
+    backtrace, so the destruction may have ended just before.
+    """
+    panic, logged_at = _panic_of(anomaly), _LOGGED_AT.search(anomaly.about.message)
+    if not (panic and logged_at and record.folder and _OF_SAFE_TS.search(panic.file)):
+        return False
+    try:
+        with (record.folder.logs / f"{panic.node}.log").open(encoding="utf-8", errors="replace") as log:
+            return _was_destroying(log, logged_at[0])
+    except (OSError, ValueError):
+        return False
+
+
+def _was_destroying(log: Iterable[str], panic_logged_at: str) -> bool:
+    destroying: set[str] = set()
+    last_end = None
+    for line in log:
+        if _STARTS_DESTROY.search(line):
+            destroying.update(_LOGGED_PEER.findall(line))
+        elif _DESTROYED in line and (ended := destroying.intersection(_LOGGED_PEER.findall(line))):
+            destroying -= ended
+            last_end = _LOGGED_AT.search(line)
+        elif "FATAL" in line and panic_logged_at in line:
+            since_s = _seconds(panic_logged_at) - _JUST_BEFORE / SECOND
+            return bool(destroying or (last_end and _seconds(last_end[0]) >= since_s))
+        elif "Welcome to TiKV" in line:
+            destroying, last_end = set(), None
+    return False
+
+
+def _seconds(logged_at: str) -> float:
+    return dt.datetime.strptime(logged_at, "%Y/%m/%d %H:%M:%S.%f %z").timestamp()

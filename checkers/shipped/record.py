@@ -7,7 +7,10 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from quorumquake.checkers.register.raw import FOUND, READS
+from quorumquake.checkers.shipped.feed_index import FeedIndex
+from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.core.op import ATTEMPTS, FAIL, OK, Op
+from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.rules import BrokenRule
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
@@ -45,6 +48,14 @@ class RunRecord:
     def trace(self) -> RequestTrace | None:
         """The requests of the clients; None without a run folder."""
         return RequestTrace(self.folder) if self.folder else None
+
+    @cached_property
+    def feed(self) -> FeedIndex | None:
+        """The record of the change feed; None if it is missing or damaged."""
+        try:
+            return FeedIndex(FEED.read(self.folder))
+        except UnusableRecord:
+            return None
 
     @cached_property
     def faults(self) -> list[InjectedFault]:

@@ -17,8 +17,14 @@ from quorumquake.checkers.shipped.log_backup import (
     flushed_without_timestamp,
     overwrote_flush_without_timestamp,
 )
-from quorumquake.checkers.shipped.panics import lost_read_index, polled_ended_scan, wrote_snapshot_to_full_disk
+from quorumquake.checkers.shipped.panics import (
+    asked_for_destroyed_replica,
+    lost_read_index,
+    polled_ended_scan,
+    wrote_snapshot_to_full_disk,
+)
 from quorumquake.checkers.shipped.record import RunRecord, was_refused_in_retry
+from quorumquake.checkers.shipped.stale_old_value import sent_cached_value_in_run
 from quorumquake.harness.core.disasters import SMALL_GAP
 from quorumquake.harness.core.known import Recognition, contains
 from quorumquake.harness.core.op import CLIENT_SAID, COMMIT_DEADLINE_US, transactions_in
@@ -158,6 +164,8 @@ _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
     "index-lookup-panic": polled_ended_scan,
     "read-index-panic": lost_read_index,
     "full-disk-snapshot-panic": wrote_snapshot_to_full_disk,
+    "safe-ts-of-destroyed-peer": asked_for_destroyed_replica,
+    "feed-stale-old-value": sent_cached_value_in_run,
     "early-log-checkpoint": announced_retried_flush,
     "queued-flush": committed_behind_queued_flush,
     "overwritten-log-metadata": overwrote_flush_without_timestamp,

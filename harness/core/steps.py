@@ -233,8 +233,8 @@ class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
         unasked: the keys of a scan whose regions client-go never asked.
         committed: whether the requests of a failed commit may have committed it, as the witness saw them.
         stuck: whether the call stayed open with nothing to wait for. The program ended there.
-        exchanges: the program's requests about locks. Only a call that is ``stuck``, ``committed`` or ``repeated`` has
-            them; they show the cause of its answer.
+        exchanges: the program's requests about locks. Only a subscription, and a call that is ``stuck``,
+            ``committed`` or ``repeated``, has them; they show the cause of its answer.
         held: the locks that had to exist when this commit had succeeded.
         streams: what a subscription has received. It is ``ok`` if the last one has reached the closing read.
         sent: the single requests of the step. A step that its client may not take has none, and the status ``fail``.

@@ -15,8 +15,7 @@ from tests.support import tutorial
 RUNS = {name: trial for name, trial in TRIALS.items() if isinstance(trial, Run)}
 VALID, STALE, FALSE_FAILURE = "718083286", "2490996910", "632837192"  # seeds
 BUILD = re.compile(r" --(?:pd-image|kv-image|version) \S+")  # a trial gets these options from `make test-real`
-# The first command needs the stand-in. The second met its bug only once, with a seed that we do not know.
-WITHOUT_TRIAL = ("stale-command-false-failure", "feed-stale-old-value")
+WITHOUT_TRIAL = ("stale-command-false-failure",)  # its command needs the stand-in
 
 
 def stored(seed):

@@ -11,7 +11,6 @@ from quorumquake.checkers.shipped.backup_bugs import BACKUP_BUGS
 from quorumquake.checkers.shipped.feed_panics import FEED_PANICS
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.choices import (
-    API_VERSION,
     SINGLE_REQUESTS,
     SMALL_LIMITS,
     WEAK_READS,
@@ -19,7 +18,6 @@ from quorumquake.harness.campaigns.rounds.choices import (
     version_in,
 )
 from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
-from quorumquake.harness.config.given_options import api_version_in_files
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.core.selects import TABLE
 from quorumquake.harness.core.shipped import Trials, shipped_findings
@@ -40,7 +38,7 @@ class Trigger(NamedTuple):
         what: the trigger as a phrase.
         trials: the trials that leave the trigger out.
         when: a round has the trigger if each of these options has one of these values.
-        instead: the changes of one option that remove it, the mildest first. None takes the option's default.
+        instead: the options that remove it.
         workload: the only workload that has the trigger; empty for all.
         workload_option: an option of that workload which is then ``off`` by default.
         limit: a name of ``--small-limits`` to leave out.
@@ -72,7 +70,7 @@ class Trigger(NamedTuple):
         return bool(self.when) and all(options.get(name) in values for name, values in self.when.items())
 
 
-# A change that removes one trigger never brings an earlier one back.
+# The changes that remove one trigger never bring another one in.
 TRIGGERS: Final = (
     *(
         Trigger(
@@ -104,13 +102,6 @@ TRIGGERS: Final = (
         steps=("lose", "repeat"),
         requests=("held", "lost", "late"),
     ),
-    Trigger(
-        "feed-stale-old-value",
-        "the change feed beside pessimistic locks",
-        _RUNS,
-        {_FEED: (True,), "locks": ("pessimistic", "fair", MIXED)},
-        {"locks": "optimistic", _FEED: False},
-    ),
     Trigger("feed-stale-old-value", "the change feed in programs", _PROGRAMS, {_FEED: (True,)}, {_FEED: False}),
     Trigger(
         "skipped-one-phase-lock",
@@ -121,7 +112,6 @@ TRIGGERS: Final = (
         WEAK_READS,
     ),
     Trigger("index-lookup-panic", "index lookups in the store", _RUNS, workload=TABLE, workload_option=LOOKUPS),
-    Trigger("safe-ts-of-destroyed-peer", "API version 2", _RUNS, {API_VERSION: (2,)}, {API_VERSION: None}),
     # A run proves this panic and goes on, but any crash ends a round of programs.
     Trigger(
         "read-index-panic",
@@ -145,11 +135,10 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
 
     ``version`` is the one that TiKV reports; by default its tag counts.
     """
-    given = tally.given | ({API_VERSION: 2} if api_version_in_files(tally.given) == 2 else {})
+    given = tally.given
     version = version or version_in(given)
     tally.left_out = []
     warnings = []
-    avoided: list[Trigger] = []
     for trigger in TRIGGERS if given.get("only-new") else ():
         bug = shipped_findings()[trigger.finding]
         if not bug.is_expected_in(version) or (tally.workload and not trigger.concerns("runs", tally.workload)):
@@ -157,10 +146,9 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
         if any(given.get(name) != value for name, value in trigger.only_with.items()):
             continue
         entry = LeftOut(trigger.what, bug.id, bug.title, bug.link, bug.fixed_in)
-        if _is_asked_for(trigger, given, avoided):
+        if _is_asked_for(trigger, given):
             warnings.append(f"your options ask for {entry.phrase}, so that known bug can fail the search")
         elif not trigger.theme or any(trigger.theme in themes for themes in tally.themes.values()):
-            avoided.append(trigger)
             tally.left_out.append(entry)
             tally.set_themes({sort: _without(themes, trigger.theme) for sort, themes in tally.themes.items()})
     untested = "; ".join(each.phrase for each in tally.left_out)
@@ -173,33 +161,28 @@ def without_triggers(recipe: Recipe, tally: RoundsTally) -> Recipe:
     possible = [each for each in TRIGGERS if each.concerns(sort_of(recipe).trials, recipe.workload)]
     triggers = [each for each in possible if (each.finding, each.what) in left_out]
     options = recipe.options
-    for position, trigger in enumerate(triggers):
+    for trigger in triggers:
         if trigger.is_in(options | tally.given):
-            options = _avoiding(trigger, options, tally.given, triggers[:position])
+            options = _avoiding(trigger, options, tally.given)
         if trigger.limit in (limits := _limits(options)):
             options = _changed(options, SMALL_LIMITS, ",".join(_without(limits, trigger.limit)) or None)
     kinds = [each.requests if recipe.workload == SINGLE_REQUESTS else each.steps for each in triggers]
     return replace(recipe, options=options, without=tuple(kind for each in kinds for kind in each))
 
 
-def _is_asked_for(trigger: Trigger, given: Mapping[str, Any], earlier: Sequence[Trigger]) -> bool:
+def _is_asked_for(trigger: Trigger, given: Mapping[str, Any]) -> bool:
     """Return whether the user's options leave a round no way to avoid the trigger."""
     if given.get("workload-opt", {}).get(trigger.workload_option, "off") != "off":
         return True
     provoking = {name: values[0] for name, values in trigger.when.items()}
-    beside = [each for each in earlier if set(each.trials) & set(trigger.trials)]
-    return trigger.is_in({**_avoiding(trigger, provoking, given, beside), **given}) or trigger.limit in _limits(given)
+    return trigger.is_in({**_avoiding(trigger, provoking, given), **given}) or trigger.limit in _limits(given)
 
 
-def _avoiding(
-    trigger: Trigger, options: dict[str, Any], given: Mapping[str, Any], earlier: Sequence[Trigger]
-) -> dict[str, Any]:
-    """Return the options after the mildest change that the user, the driver and the earlier triggers allow."""
+def _avoiding(trigger: Trigger, options: dict[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options with the changes that remove a trigger, as far as the user and the driver allow them."""
     lacking = beyond_driver(given)
-    possible = [(name, value) for name, value in trigger.instead.items() if name not in given and value not in lacking]
-    changed = [_changed(options, name, value) for name, value in possible]
-    sound = [each for each in changed if not any(other.is_in({**each, **given}) for other in earlier)]
-    return (sound or [options])[0]
+    possible = ((name, value) for name, value in trigger.instead.items() if name not in given and value not in lacking)
+    return options | dict(possible)
 
 
 def _changed(options: Mapping[str, Any], name: str, value: Any) -> dict[str, Any]:

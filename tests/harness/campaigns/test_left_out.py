@@ -69,7 +69,7 @@ def test_the_default_release_keeps_all_that_has_a_proof():
         "pd-leader-hangs",
     }
     assert "pd#10746" in said
-    assert {locks for feed, locks in drawn(tally, "change-feed", "locks") if feed} == {"optimistic"}
+    assert {locks for feed, locks in drawn(tally, "change-feed", "locks") if feed} & {"pessimistic", "fair", "mixed"}
     assert {("pessimistic",), ("fair",)} <= drawn(tally, "locks")
     assert drawn(tally, workload="weak-reads")
     assert (2,) in drawn(tally, "api-version")
@@ -94,7 +94,6 @@ def test_without_the_option_the_draw_is_unchanged():
         ("v7.5.1", "v7.5.2", "bank", "locks", {"optimistic", "mixed"}),
         ("v8.5.3", "v8.5.4", "bank", "change-feed", {True}),
         ("v7.5.5", "v7.5.6", "bank", "change-feed", {True}),
-        ("nightly", "v8.5.7", "raw", "api-version", {2}),
     ],
 )
 def test_only_a_release_with_the_bug_loses_its_trigger(having, lacking, workload, option, values):
@@ -127,14 +126,8 @@ def test_a_release_that_keeps_subscriptions_loses_the_feed_only_if_leaks_fail(ve
     assert ((True,) in drawn(tally, "change-feed"), "tikv#18245" not in said) == (has_feed, has_feed)
 
 
-def test_the_guide_does_not_wait_for_an_api_version_that_is_left_out():
-    workloads = [each.recipe.workload for each in search("nightly")[0].rounds]
-    assert 0 < workloads.count("raw") < len(workloads) / 5
-
-
-def test_two_triggers_do_not_bring_each_other_back():
-    tally, _ = search("v7.5.0", "bank", 20)
-    assert not any(feed or locks in ("optimistic", "mixed") for feed, locks in drawn(tally, "change-feed", "locks"))
+def test_master_keeps_api_version_2():
+    assert (2,) in drawn(search("nightly", "raw", 20)[0], "api-version")
 
 
 def test_a_limit_is_left_out_only_of_programs():
@@ -144,20 +137,11 @@ def test_a_limit_is_left_out_only_of_programs():
     assert without_triggers(Recipe("bank", 1, sort="guided", options=both), tally).options == both
 
 
-@pytest.mark.parametrize(
-    ("version", "given", "left"),
-    [
-        ("v8.5.4", {"change_feed": True}, {(True, "optimistic")}),
-        ("v8.5.4", {"locks": "fair"}, {(False, "fair")}),
-        ("v8.5.4", {"change_feed": True, "locks": "fair"}, None),
-        ("v7.5.0", {"change_feed": True}, None),  # optimistic locks are no way out
-    ],
-)
-def test_a_trigger_that_the_user_asks_for_stays_and_is_not_called_untested(version, given, left):
-    tally, said = search(version, "bank", 15, **given)
-    is_untested = "feed-stale-old-value" in {each.finding for each in tally.left_out}
-    assert (is_untested, "can fail the search" in said) == (left is not None, left is None)
-    assert left in (None, drawn(tally, "change-feed", "locks"))
+@pytest.mark.parametrize(("given", "is_untested"), [({}, True), ({"change_feed": True}, False)])
+def test_a_trigger_that_the_user_asks_for_stays_and_is_not_called_untested(given, is_untested):
+    tally, said = search("v8.5.3", "bank", 15, **given)
+    assert ("feed-stale-lock-panic" in {each.finding for each in tally.left_out}) == is_untested
+    assert ("can fail the search" in said, drawn(tally, "change-feed")) == (not is_untested, {(not is_untested,)})
 
 
 def test_programs_do_not_get_the_steps_that_are_left_out(monkeypatch, tmp_path):

@@ -9,7 +9,6 @@ import pytest
 from quorumquake.harness.campaigns.rounds import survey
 from quorumquake.harness.campaigns.rounds.deep_run import round_spec
 from quorumquake.harness.campaigns.rounds.draw import draw_next
-from quorumquake.harness.campaigns.rounds.left_out import leave_out_triggers
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.sorts.programs import FUZZ
 from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
@@ -80,10 +79,3 @@ def test_with_two_replicas_no_round_has_raft_faults(given):
     found = surveyed(given("topology.yaml", "max-replicas: 5", "max-replicas: 2"))
     assert "raft" not in found.nemeses
     assert "no round has raft: it needs three replicas" in found.notes
-
-
-def test_an_api_version_in_the_file_is_not_called_untested(given):
-    options = given("topology.yaml", "raft-engine.dir: /nvme1/raft-engine", "storage.api-version: 2", version="master")
-    tally = RoundsTally(1, None, options | {"only-new": True})
-    assert any("ask for API version 2" in sentence for sentence in leave_out_triggers(tally))
-    assert "API version 2" not in [each.trigger for each in tally.left_out]

@@ -207,6 +207,32 @@ def test_a_panic_over_a_snapshot_is_accepted_only_if_our_full_disk_failed_it(fol
     assert (code, label.id) == (ExitCode.VALID if is_proven else ExitCode.ANOMALY, "full-disk-snapshot-panic")
 
 
+NO_PROGRESS = panic(
+    "called `Option::unwrap()` on a `None` value", "components/raftstore/src/store/worker/check_leader.rs"
+)
+STARTS = '[2027/01/02 06:23:00.000 +00:00] [INFO] ["starts destroy"] [is_peer_initialized=true] [peer_id=14]'
+ENDS = '[2027/01/02 06:23:01.000 +00:00] [INFO] ["peer destroy itself"] [peer_id=14]'
+
+
+@pytest.mark.parametrize(
+    ("log", "is_proven"),
+    [
+        ([STARTS, NO_PROGRESS], True),
+        ([STARTS, ENDS.replace("=14", "=15"), NO_PROGRESS], True),
+        ([STARTS, ENDS.replace("23:01", "24:15"), NO_PROGRESS], True),
+        ([STARTS, ENDS, NO_PROGRESS], False),
+        ([STARTS.replace("true", "false"), NO_PROGRESS], False),
+        ([STARTS, "Welcome to TiKV", NO_PROGRESS], False),
+        ([NO_PROGRESS, STARTS], False),
+    ],
+)
+def test_a_panic_over_a_safe_timestamp_is_accepted_only_beside_a_destroyed_replica(folder, log, is_proven):
+    folder.logs.mkdir(exist_ok=True)
+    (folder.logs / "kv1.log").write_text("\n".join(log))
+    code, label = crashed(folder, NO_PROGRESS, "9.0.0-beta.2")
+    assert (code, label.id) == (ExitCode.VALID if is_proven else ExitCode.ANOMALY, "safe-ts-of-destroyed-peer")
+
+
 def amended(folder, results, ops=(), workload="bank", **options):
     spec = make_spec(workload, cluster="pd://127.0.0.1:1", client="client-go", only_new=True, **options)
     case = CheckCase(

@@ -59,7 +59,7 @@ func (l *exchangeLog) attachTo(outcomes []Outcome) []Outcome {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, out := range outcomes {
-		if out.Stuck || out.Committed || out.Repeated {
+		if out.Stuck || out.Committed || out.Repeated || len(out.Streams) > 0 {
 			outcomes[i].Exchanges = slices.Clone(l.exchanges)
 		}
 	}

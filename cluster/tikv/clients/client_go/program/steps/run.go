@@ -56,7 +56,7 @@ type Outcome struct {
 	Unasked   string       `json:"unasked,omitempty"`   // the keys of a scan whose regions client-go never asked
 	Committed bool         `json:"committed,omitempty"` // the requests of a failed commit may have committed it
 	Stuck     bool         `json:"stuck,omitempty"`     // the call stayed open with nothing to wait for
-	Exchanges []Exchange   `json:"exchanges,omitempty"` // of the whole program, if Repeated, Committed or Stuck is set
+	Exchanges []Exchange   `json:"exchanges,omitempty"` // of the whole program, if Repeated, Committed, Stuck or Streams is set
 	Held      []HeldLock   `json:"held,omitempty"`      // when a commit had succeeded
 	Streams   []FeedStream `json:"streams,omitempty"`   // of a subscription
 }

@@ -1,0 +1,126 @@
+"""Proves that a wrong old value of the change feed came from a store's cache: docs/findings/feed-stale-old-value.md.
+
+Each link is needed. A pessimistic lock of the writer saw that very value. Another transaction then committed the key.
+The writer locked the key again where the subscription could not see it, so nothing replaced the entry of the cache.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorumquake.checkers.commits import COMMIT_TS
+from quorumquake.checkers.shipped.feed_index import SentRow, Version
+from quorumquake.checkers.shipped.record import RunRecord
+from quorumquake.checkers.store.program_replay import ProgramTxn, replay
+from quorumquake.checkers.store.programs import judge
+from quorumquake.harness.core.steps import INITIAL, FeedEvent, FeedStream, StepOutcome, Trace
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.traced_request import TracedRequest
+
+WRONG_OLD_VALUE: Final = "feed-wrong-old-value"
+
+# After an error of the region, or without an answer, the store may have filled its cache before the proposal failed.
+_FILLS_NO_CACHE: Final = ("NotSent", "Locked", "Conflict", "Deadlock", "AlreadyExist")
+_TAKEN: Final = ("accepted", "unknown")
+
+
+def sent_cached_value_in_run(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether the trace of requests explains each row that has a wrong old value for the anomaly's write."""
+    facts = anomaly.about
+    if not (facts.stored_keys and facts.transactions and facts.timestamps and record.trace and record.feed):
+        return False
+    key, start_ts = facts.stored_keys[0], facts.transactions[0]
+    locks = [
+        each
+        for each in record.trace.of_transactions([start_ts])
+        if each.type == "PessimisticLock" and each.touches(record.feed.stored(key))
+        if each.answer is None or each.answer.error not in _FILLS_NO_CACHE
+    ]
+    earlier = _before(record.feed.versions(key), facts.timestamps[0])
+    wrong = [row for row in record.feed.rows(key, start_ts) if row.old_value != earlier[-1].value]
+    return bool(wrong) and all(
+        _locks_explain(row, locks, earlier, record.addresses.get(row.store, (row.store,))) for row in wrong
+    )
+
+
+def _before(versions: Sequence[Version], commit_ts: int) -> Sequence[Version]:
+    return versions[: bisect_left(versions, commit_ts, key=COMMIT_TS)]
+
+
+def _locks_explain(
+    row: SentRow, locks: Sequence[TracedRequest], earlier: Sequence[Version], addresses: Sequence[str]
+) -> bool:
+    cached = [each.sent for each in locks if each.store in addresses and row.old_value in _seen_by(each, earlier)]
+    unobserved = (each for each in locks if each.store not in addresses or each.sent < row.subscribed_ns)
+    return bool(cached) and any(
+        each.sent > cached[0] and earlier[-1].value in _seen_by(each, earlier) for each in unobserved
+    )
+
+
+def _seen_by(lock: TracedRequest, versions: Sequence[Version]) -> list[str]:
+    """Return the values that a lock may have found. A fair one reads the newest, and only its answer says which."""
+    is_granted = lock.answer is not None and not lock.answer.error
+    ts = max(lock.for_update_ts, lock.answer.commit_ts if lock.answer else 0)
+    current = len(_before(versions, ts + 1)) - 1
+    return [each.value for each in versions[current : None if "fair" in lock.modes and not is_granted else current + 1]]
+
+
+def sent_cached_values_in_program(trace: Trace) -> bool:
+    """Return whether a program keeps all rules once the old values that its requests explain are put right."""
+    txns, _ = replay(trace)
+    outcomes = tuple(
+        _Subscription(trace, txns, step.keys, outcome).repaired() if outcome.streams else outcome
+        for _, step, outcome in trace.rows()
+    )
+    return judge(Trace(trace.program, outcomes)) is None
+
+
+class _Subscription:
+    """The step of a program that follows one key."""
+
+    def __init__(self, trace: Trace, txns: Sequence[ProgramTxn], key: str, outcome: StepOutcome) -> None:
+        self._trace = trace
+        self._key = key
+        self._outcome = outcome
+        commits = {each.start_ts: each.ts for stream in outcome.streams for each in stream.events if each.ts}
+        writers = (txn for txn in txns if key in txn.writes and txn.start_ts in commits)
+        self._writers = sorted(writers, key=lambda txn: commits[txn.start_ts])
+        self._commits = commits
+
+    def repaired(self) -> StepOutcome:
+        """Return the step's outcome with the right old values in place of the cached ones."""
+        streams = self._outcome.streams
+        return replace(self._outcome, streams=tuple(self._repaired_stream(each) for each in streams))
+
+    def _repaired_stream(self, stream: FeedStream) -> FeedStream:
+        is_first = stream is self._outcome.streams[0]
+        return replace(stream, events=tuple(self._repaired_event(each, is_first=is_first) for each in stream.events))
+
+    def _repaired_event(self, event: FeedEvent, *, is_first: bool) -> FeedEvent:
+        place = next((at for at, txn in enumerate(self._writers) if txn.start_ts == event.start_ts), 0)
+        if not place:
+            return event
+        writer, earlier = self._writers[place], self._writers[:place]
+        if event.old_value not in self._locked_values(writer, earlier):
+            return event
+        if is_first and not self._locked_before_subscription(writer, self._commits[earlier[-1].start_ts]):
+            return event
+        return replace(event, old_value=earlier[-1].writes[self._key])
+
+    def _locked_values(self, writer: ProgramTxn, earlier: Sequence[ProgramTxn]) -> set[str]:
+        """Return the values that the key had when a store took a lock of ``writer``, by the order of the answers."""
+        taken = [each for each in self._outcome.exchanges if self._key in each.keys and each.answer in _TAKEN]
+        prewrites = [each for each in taken if each.request in ("prewrite", "async-prewrite")]
+        written = [min((each.first for each in prewrites if each.txn == txn.id), default=0) for txn in earlier]
+        values = [INITIAL[self._key], *(txn.writes[self._key] for txn in earlier)]
+        locks = [each for each in taken if each.txn == writer.id and each.request in ("lock", "shared-lock")]
+        return {values[sum(at < place for at in written)] for each in locks for place in (each.first, each.last)}
+
+    def _locked_before_subscription(self, writer: ProgramTxn, commit_ts: int) -> bool:
+        """Return whether a call that locked the key after this commit began before the first scan had ended."""
+        locks = (out for _, step, out in self._trace.rows() if step.txn == writer.id and self._key in out.locked)
+        return any(each.ts >= commit_ts and each.began < self._outcome.ended for each in locks)
