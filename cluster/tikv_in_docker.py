@@ -25,6 +25,7 @@ from quorumquake.cluster.api import (
 )
 from quorumquake.cluster.api.inside_stores import DAMAGE_FILES
 from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.counted_docker import StoreCounters
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.found_docker import layout_of
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
@@ -135,6 +136,7 @@ class DockerCluster(TikvCluster):
             lambda node: self.hosts[node].state(), lambda: self._disk_folder() / BACKUP_FOLDER
         )
         self.hosts = {node.name: self._host(node, layout.image(node.role)) for node in layout.nodes}
+        self._counters = StoreCounters(layout.image("tikv") if origin == "for a run" else "")
         self._logs = ContainerLogs(self.hosts, self._remote)
         events = self._remote.find_events if self._remote else partial(find_events, engine, layout.name)
         trial = partial(try_commands if shares_machine else remote.try_commands, engine)
@@ -443,11 +445,16 @@ class DockerCluster(TikvCluster):
 
     async def _create_host(self, host: DockerHost) -> None:
         config = self.setup.config_of_node(host.name, host.role)
-        add_proxy = None
-        if self.needs_relay and host.role == "tikv":
-            add_proxy = partial(self.relay.add_store_proxy, host, [pd.address for pd in self.layout.pds])
-        await host.create(CONFIG, config, disk_size(host.role, config, self.preloader.preload.size), add_proxy)
+        size = disk_size(host.role, config, self.preloader.preload.size)
+        await host.create(CONFIG, config, size, partial(self._environment, host))
+        self._counters.expect(host)
         await self._furnish(host.name)
+
+    async def _environment(self, host: DockerHost) -> Mapping[str, str]:
+        variables = self._counters.environment(host)
+        if self.needs_relay and host.role == "tikv":
+            variables |= await self.relay.add_store_proxy(host, [pd.address for pd in self.layout.pds])
+        return variables
 
     async def _furnish(self, node: str) -> None:
         """Give a server without data the files that its configuration names."""
@@ -476,6 +483,7 @@ class DockerCluster(TikvCluster):
         """Remove everything that ``start`` has created."""
         await self._disconnect()
         if self._created:
+            await self._counters.collect(*self.hosts.values())
             await self._engine.call(remove_cluster, self._engine, self.layout.name)
 
     async def close(self) -> None:
@@ -544,6 +552,7 @@ class DockerCluster(TikvCluster):
         await self.servers[node].order("kill")
         self.relay.forget_store(node)
         await self._logs.keep(node)
+        await self._counters.collect(self.hosts[node])
         await self.hosts[node].remove()
         del self.hosts[node], self.servers[node]
         rest = tuple(spec for spec in self.layout.nodes if spec.name != node)
@@ -559,7 +568,9 @@ class DockerCluster(TikvCluster):
         host = self.hosts[node]
         await self.servers.exits.look()  # an exit can be explained only while its container exists
         await self._logs.keep(node)
+        await self._counters.collect(host)
         await self.servers[node].alone(partial(host.renew, command or self.layout.joining_command(node)))
+        self._counters.expect(host)
         self.servers.exits.note_replacement(node)
         await host.write_file(CONFIG, self.setup.config_of_node(node, host.role))
         await self._furnish(node)

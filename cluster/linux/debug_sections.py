@@ -44,12 +44,17 @@ class ElfProgram:
         self._file = file
         self._start = start
         self._size = size
+        self._places: dict[bytes, tuple[int, int]] = {}  # the offset and the size of each section
         self._sections = list(self._find_debug_sections())
 
     @property
     def inflated_size(self) -> int:
         """The bytes that a process allocates for its first backtrace. It maps uncompressed sections for free."""
         return sum(each.inflated for each in self._sections)
+
+    def section(self, name: str) -> bytes:
+        """Return the content of a section; empty if the program has no such section."""
+        return self._read(*self._places.get(name.encode(), (0, 0)))
 
     def hide_debug_sections(self) -> None:
         """Rename all debug sections in the file. The code, the symbols and the build id stay the same."""
@@ -68,7 +73,8 @@ class ElfProgram:
         table = list(_SECTION.iter_unpack(self._read(table_at, count * entry_size)))
         _, _, names_at, names_size = table[of_names]
         names = self._read(names_at, min(names_size, _MOST_NAMES))
-        for name_at, flags, offset, _ in table:
+        for name_at, flags, offset, size in table:
+            self._places[names[name_at : names.find(b"\0", name_at)]] = offset, size
             if name := _DEBUG.match(names, name_at):
                 inflated = 0 if name[2] in _NEVER_LOADED else self._inflated(name[0], flags, offset)
                 yield _Section(names_at + name.start(1), inflated)

@@ -1,4 +1,4 @@
-"""Measures the debug information of a program in an image, and derives an image in which the program cannot load it.
+"""Reads a program in an image, and derives an image in which the program cannot load its debug information.
 
 All functions block, and use only the engine's API. The program passes through a temporary file, never through memory.
 """
@@ -7,17 +7,19 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import io
 import secrets
 import tarfile
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import IO, Final, NamedTuple
 
 import docker.errors
 
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, OWNER, PART, Engine, explanation, remove_container
+from quorumquake.cluster.hosts.docker.images import ANSWER_S
 from quorumquake.cluster.hosts.docker.ownership import own_identity, owner_runs
 from quorumquake.cluster.linux.debug_sections import ElfProgram, UnreadableProgram
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -26,7 +28,7 @@ from quorumquake.harness.system.go_program import cache_folder
 REPOSITORY: Final = "quorumquake/no-debug-info"
 DERIVED_FROM: Final = "quorumquake.derived-from"  # the label of a derived image: the id of the original
 
-_COPY_PART: Final = "copy"  # a container that never starts, and only gives access to the files of its image
+_COPY_PART: Final = "copy"  # a container that only gives access to the files of its image, or of a short program
 _COPY_S: Final = 600  # for the engine to store a program of hundreds of MB
 _ABANDONED_S: Final = 3600
 _CACHE: Final = "debug-sizes"
@@ -83,6 +85,35 @@ def _derive(original: str, program: str, tag: str) -> None:
         engine.call_blocking(engine.api.put_archive, copy.container, copy.folder, copy.archive)
         labels = {DERIVED_FROM: original, PART: "", OWNER: ""}  # the image would inherit those of the container
         engine.call_blocking(engine.api.commit, copy.container, REPOSITORY, tag, conf={"Labels": labels})
+
+
+@contextlib.contextmanager
+def opened_program(image: str, program: str) -> Iterator[ElfProgram]:
+    """Yield a copy of a program of an image. Raises EnvironmentFailure, also for a damaged section."""
+    with _failing_as(f"{program} of {image} cannot be read"), _copy_of(image, program) as copy:
+        yield copy.program
+
+
+def files_written_by(image: str, command: Sequence[str], variables: Mapping[str, str], folder: str) -> dict[str, bytes]:
+    """Run a short program of an image without a network, and return the files in the volume ``folder`` by name.
+
+    Raises:
+        EnvironmentFailure: it does not start, or does not end.
+    """
+    with _failing_as(f"{command[0]} of {image} does not run"), _patient_engine() as engine:
+        name = f"qq.copy-{secrets.token_hex(4)}"
+        labels = {PART: _COPY_PART, OWNER: own_identity()}
+        options = {"environment": dict(variables), "labels": labels, "volumes": [folder], "network_disabled": True}
+        try:
+            engine.call_blocking(engine.api.create_container, image, name=name, entrypoint=list(command), **options)
+            engine.call_blocking(engine.api.start, name)
+            engine.call_blocking(engine.api.wait, name, timeout=ANSWER_S)
+            engine.call_blocking(_download, engine, name, folder, archive := io.BytesIO())
+        finally:
+            engine.call_blocking(remove_container, engine, name)
+        archive.seek(0)
+        with tarfile.open(fileobj=archive, mode="r:") as files:
+            return {PurePosixPath(each.name).name: file.read() for each in files if (file := files.extractfile(each))}
 
 
 def has_derived_image(engine: Engine, cluster: str) -> bool:

@@ -1,0 +1,125 @@
+"""Which changed lines the rounds of a search have run."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from quorumquake.harness.core.changed_code import ChangedCode, LineCounts, place
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import escaped
+from quorumquake.harness.history.run_folder import write_whole
+
+LCOV: Final = "changed-lines.lcov"  # in the folder of a search
+
+
+class ChangedFunction(msgspec.Struct, frozen=True):
+    """A changed function. ``lines`` says how often each of its executable changed lines ran."""
+
+    name: str
+    path: str
+    line: int
+    calls: int
+    lines: dict[int, int]
+
+    @property
+    def has_run(self) -> bool:
+        """Whether a store has entered it. It may have left it before the changed lines."""
+        return bool(self.calls or any(self.lines.values()))
+
+
+class ChangedLines(msgspec.Struct, frozen=True):
+    """What the rounds of a search have run of its diff.
+
+    Attributes:
+        executable: how many changed lines of the server are executable.
+        ran: how many of these ran.
+        functions: the changed functions; none if no counters were collected.
+        why_unmeasured: completes "not measured, because ..."; empty if counters were collected, or none were needed.
+        lost: how many stores or whole rounds gave no counters. Lines without a count may have run there.
+        without_counters: the changed files that are in the build, but whose crates have no counters.
+    """
+
+    executable: int = 0
+    ran: int = 0
+    functions: tuple[ChangedFunction, ...] = ()
+    why_unmeasured: str = ""
+    lost: int = 0
+    without_counters: tuple[str, ...] = ()
+
+    @property
+    def is_untested(self) -> bool:
+        """Whether the diff has executable lines, and none is known to have run."""
+        return self.executable > 0 and not self.ran
+
+    @property
+    def not_run(self) -> list[ChangedFunction]:
+        """The changed functions that no collected counter has seen. They never ran, unless counters were ``lost``."""
+        return [each for each in self.functions if not each.has_run]
+
+    def exit_code(self, of_rounds: ExitCode) -> ExitCode:
+        """Return the exit code of the search: one that has tested nothing of its diff does not pass."""
+        return ExitCode.UNKNOWN if of_rounds == ExitCode.VALID and self.is_untested else of_rounds
+
+
+def changed_lines(code: ChangedCode, rounds: Iterable[LineCounts | None]) -> ChangedLines:
+    """Add up the counts of all rounds. None stands for a round whose counts are not known."""
+    lines: Counter[str] = Counter()
+    calls: Counter[str] = Counter()
+    stores = lost = 0
+    for counts in rounds:
+        lost += counts.lost if counts else 1
+        if counts:
+            lines.update(counts.lines)
+            calls.update(counts.calls)
+            stores += counts.stores
+    places = {place(each.path, line.number) for each in code.functions for line in each.lines}
+    if not places:
+        return ChangedLines(why_unmeasured=code.why_unmeasured, without_counters=code.without_counters)
+    if not stores:
+        return ChangedLines(len(places), 0, (), "no store gave its counters", lost, code.without_counters)
+    functions = tuple(
+        ChangedFunction(
+            each.name,
+            each.path,
+            each.line,
+            calls[place(each.path, each.line)],
+            {line.number: lines[place(each.path, line.number)] for line in each.lines},
+        )
+        for each in code.functions
+    )
+    return ChangedLines(len(places), len(places & lines.keys()), functions, "", lost, code.without_counters)
+
+
+def write_lcov(changed: ChangedLines, folder: Path) -> Path | None:
+    """Write the changed lines and functions into the folder of a search, and return the file; None if there are none.
+
+    Raises:
+        EnvironmentFailure: it cannot be written.
+    """
+    if not changed.functions:
+        return None
+    write_whole(folder / LCOV, "".join(f"{escaped(line)}\n" for line in _lcov_lines(changed)).encode())
+    return folder / LCOV
+
+
+def _lcov_lines(changed: ChangedLines) -> Iterator[str]:
+    for path, group in groupby(changed.functions, lambda each: each.path):
+        functions = list(group)
+        names = Counter(each.name for each in functions)
+        named = {each.name + f"@{each.line}" * (names[each.name] > 1): each for each in functions}  # lcov joins by name
+        lines = {number: times for each in functions for number, times in each.lines.items()}
+        yield f"SF:{path}"
+        yield from (f"FN:{each.line},{name}" for name, each in named.items())
+        yield from (f"FNDA:{max(each.calls, each.has_run):d},{name}" for name, each in named.items())
+        yield f"FNF:{len(named)}"
+        yield f"FNH:{sum(each.has_run for each in named.values())}"
+        yield from (f"DA:{number},{times}" for number, times in sorted(lines.items()))
+        yield f"LF:{len(lines)}"
+        yield f"LH:{sum(map(bool, lines.values()))}"
+        yield "end_of_record"
