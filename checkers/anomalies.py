@@ -42,6 +42,7 @@ class Description(NamedTuple):
         sentence: what happened.
         breaks: the weakest consistency model that it rules out; None if there is none, or not always the same.
         fails_with: for a finding that is only reported by default, the option whose value ``fail`` changes that.
+        timed: whether it rests on a deadline, so that it proves nothing on a crowded machine.
     """
 
     checkers: str
@@ -49,6 +50,7 @@ class Description(NamedTuple):
     sentence: str
     breaks: str | None = None
     fails_with: str = ""
+    timed: bool = False
 
 
 _TXNS: Final = "strict-serializability, list-append, rw-register"
@@ -326,7 +328,8 @@ _OF_BACKUPS: Final = {
     "ingest-differs": Description("tikv-backups", "Wrong result of an ingest",
         "A replica lacks an ingested key, has only a part of a request, or has a key of a refused one."),
     "stalled-checkpoint": Description("tikv-backups", "Stalled log backup",
-        "After the faults, the checkpoint did not advance within its bound, although nothing held it back."),
+        "After the faults, the checkpoint did not advance within its bound, although nothing held it back.",
+        timed=True),
 }  # fmt: skip
 _OF_PROGRAMS: Final = {
     "uncommitted-read": Description("fuzz, weak-reads", "Read of an uncommitted value",
@@ -346,7 +349,7 @@ _OF_PROGRAMS: Final = {
         "A pessimistic lock vanished without a request, an expiry, a restart, or a change of its leader or region.",
         fails_with="broken-rules"),
     "stuck-call": Description("fuzz", "Call that does not return",
-        "A call repeatedly stayed open, although it had no live transaction or lock to wait for."),
+        "A call repeatedly stayed open, although it had no live transaction or lock to wait for.", timed=True),
     "wrong-record": Description("fuzz", "Wrong commit record",
         "A commit record has another value or kind than its transaction sent, or no transaction sent it."),
     "torn-commit": Description("fuzz", "Torn commit",
@@ -362,7 +365,8 @@ _OF_PROGRAMS: Final = {
     "lock-stays": Description("fuzz", "Lock that cannot be resolved",
         "A lock was still there after the garbage collection had resolved it by force."),
     "feed-stalled": Description("fuzz", "Stalled change feed",
-        "A subscription repeatedly did not send a row, advance its resolved timestamp, or end with its region."),
+        "A subscription repeatedly did not send a row, advance its resolved timestamp, or end with its region.",
+        timed=True),
     "wrong-raw-answer": Description("fuzz", "Wrong answer of RawKV",
         "A raw call of the only client did not return what that client had written."),
     "change": Description("fuzz", "Change between two builds",
@@ -393,19 +397,19 @@ _OF_CLUSTER: Final = {
         fails_with="broken-rules"),
     "leaked-snapshots": Description("leaks", "Leaked snapshots of RocksDB",
         "An idle store keeps a snapshot of its engine, so compactions cannot drop old data.",
-        fails_with="leaks"),
+        fails_with="leaks", timed=True),
     "leaked-requests": Description("leaks", "Leaked requests",
         "An idle store keeps commands in its scheduler, or requests that wait for a lock.",
-        fails_with="leaks"),
+        fails_with="leaks", timed=True),
     "leaked-subscriptions": Description("leaks", "Leaked subscriptions",
         "After all subscribers have ended, a store keeps connections, regions or buffers of the change feed.",
-        fails_with="leaks"),
+        fails_with="leaks", timed=True),
     "leaked-files": Description("leaks", "Leaked files",
         "An idle store keeps files of Raft snapshots or of imports that nothing can use any more.",
-        fails_with="leaks"),
+        fails_with="leaks", timed=True),
     "leaked-replicas": Description("leaks", "Leaked replicas",
         "An idle store keeps a replica that its region has removed, or the data of a destroyed one.",
-        fails_with="leaks"),
+        fails_with="leaks", timed=True),
     "lost-in-sync": Description("disaster", "Loss in the state sync",
         "DR Auto-Sync promised to lose nothing, and a transfer did not survive the loss of the first site whole."),
     "wrong-recovery-point": Description("disaster", "Wrong recovery point",
@@ -415,27 +419,40 @@ _OF_CLUSTER: Final = {
     "timestamps-went-back": Description("disaster", "Timestamps went back",
         "A PD that was rebuilt from one member gave out a timestamp that the lost members had long passed."),
     "recovery-failed": Description("disaster", "Recovery failed",
-        "PD gave an unsafe recovery up, or a region did not serve after it."),
+        "PD gave an unsafe recovery up, or a region did not serve after it.", timed=True),
     "upgrade-failed": Description("upgrade", "Upgrade failed",
         "A node panics whenever it starts with the new release."),
-    "slow-recovery": Description("recovery", "Slow recovery", "The cluster needed too long after the last fault."),
+    "slow-recovery": Description("recovery", "Slow recovery", "The cluster needed too long after the last fault.",
+        timed=True),
     "misplaced-replica": Description("placement", "Misplaced replica",
         "A replica was in a zone that the placement rules forbid."),
 }  # fmt: skip
 
 _OF_PROGRESS: Final = {
     "stalled-region": Description("progress", "Stalled region",
-        "A region did not serve within the bound, although its majority was healthy and connected."),
+        "A region did not serve within the bound, although its majority was healthy and connected.", timed=True),
     "stalled-key": Description("progress", "Stalled key",
-        "A key could not be read and locked within the bound, although its region served and no live lock held it."),
+        "A key could not be read and locked within the bound, although its region served and no live lock held it.",
+        timed=True),
     "stalled-replica": Description("progress", "Stalled replica",
-        "After the faults, a replica applied nothing although it was behind, or served no read, within the bound."),
+        "After the faults, a replica applied nothing although it was behind, or served no read, within the bound.",
+        timed=True),
     "stalled-timestamps": Description("progress", "Stalled timestamps",
-        "PD gave no current timestamp within the bound, although its majority was healthy and connected."),
+        "PD gave no current timestamp within the bound, although its majority was healthy and connected.", timed=True),
     "stalled-resolved-ts": Description("progress", "Stalled resolved timestamp",
-        "A region took writes, but its resolved timestamp stood still for the bound, and no live lock held it back."),
+        "A region took writes, but its resolved timestamp stood still for the bound, and no live lock held it back.",
+        timed=True),
+    "stalled-agreement": Description("progress", "Members that disagree",
+        "Without a write, replicas or PD did not agree on a leader, an epoch or the log within the deadline.",
+        timed=True),
+    "stalled-read": Description("progress", "Stalled read",
+        "Without a write, a replica that agreed with its leader served no read within the bound.", timed=True),
+    "stalled-safe-ts": Description("progress", "Stalled safe timestamp",
+        "Without a write, a replica's safe timestamp reached neither the oldest lock nor the present in time.",
+        timed=True),
     "stalled-library": Description("progress", "Stalled client library",
-        "The client library kept failing to write a key, while an unchanged leader served direct requests for it."),
+        "The client library kept failing to write a key, while an unchanged leader served direct requests for it.",
+        timed=True),
     "diverged-records": Description("progress, storm", "Diverged records",
         "Two replicas had applied the same Raft log, but had different records above the safe point."),
     "serving-removed-replica": Description("storm", "Removed replica that serves",
@@ -478,6 +495,11 @@ def rules_out(anomaly: str) -> list[str]:
 def failing_option(anomaly: str) -> str:
     """Return the option that makes an advisory finding fail a run; empty for all other anomalies."""
     return ANOMALIES[anomaly].fails_with if anomaly in ANOMALIES else ""
+
+
+def rests_on_time(anomaly: str) -> bool:
+    """Return whether a crowded machine can cause this anomaly in a sound cluster."""
+    return anomaly in ANOMALIES and ANOMALIES[anomaly].timed
 
 
 def rank(anomaly: str) -> int:

@@ -35,7 +35,8 @@ _KILLED: Final = "a client ended during a transaction, and what the tap had seen
 # No write of the workload can cause these.
 _NEVER_OF_CLIENT: Final = frozenset(
     ("server-crash", "unreadable-data", "upgrade-failed", "misplaced-replica", "cold-key-changed",
-     "stalled-timestamps", "stalled-region", "stalled-replica", "diverged-records", "serving-removed-replica")
+     "stalled-timestamps", "stalled-region", "stalled-replica", "diverged-records", "serving-removed-replica",
+     "stalled-agreement", "stalled-read")
 )  # fmt: skip
 # The checkers and anomalies whose proofs name each transaction that they assume to be atomic.
 _NAME_WRITERS: Final = frozenset(

@@ -12,11 +12,21 @@ from quorumquake.checkers.client_library import VERDICTS
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.progress.availability import Availability
-from quorumquake.checkers.progress.explain import explain, facts_of, name_of, summary_of
-from quorumquake.checkers.progress.stalls import StallFinder
+from quorumquake.checkers.progress.explain import describe_look, explain, facts_of, name_of, summary_of
+from quorumquake.checkers.progress.stalls import Stall, StallFinder
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.probes import PROBES, Begin, Comparison, End, Entry, ReplicaRecords, Sweep
+from quorumquake.harness.core.probes import (
+    PROBES,
+    WITHOUT_WRITE,
+    Begin,
+    Comparison,
+    End,
+    Entry,
+    FirstLook,
+    ReplicaRecords,
+    Sweep,
+)
 from quorumquake.harness.core.record import Entries, UnusableRecord
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -49,23 +59,25 @@ class ProgressChecker:
         finder = StallFinder(begin.bound_ms * MILLISECOND)
         availability = Availability()
         found = FoundAnomalies()
+        look = ""
         while not isinstance(entry := next(entries), End):
             if isinstance(entry, Sweep):
                 finder.add(entry)
                 availability.add(entry)
             elif isinstance(entry, Comparison):
                 add_difference(found, entry)
+            look = f"; {describe_look(entry)}" if isinstance(entry, FirstLook) else look
 
         doubts = [entry.failure] if entry.failure else []
         faults = faults_of(cast("History", history))
         of_library = VERDICTS[context.client_anomalies]
-        for stall in finder.found():
+        for stall in _without_repeats(finder.found()):
             if stall.last.kind == "library" and of_library is True:
                 continue
             if stall.proof is None or not begin.knows_faults:
                 doubts.append(f"{summary_of(stall)}, but {stall.doubt if begin.knows_faults else _FOREIGN}")
             else:
-                text = explain(stall, begin.bound_ms, faults)
+                text = explain(stall, faults)
                 add_timed(found, name_of(stall), text, stall.start, stall.end, facts=facts_of(stall))
 
         details = availability.details() | {"bound_ms": begin.bound_ms, "bound": begin.timers.describe()}
@@ -73,7 +85,7 @@ class ProgressChecker:
             doubts.append("no region served a probe")
         details[MEASURED] = (
             f"{count(details['regions'], 'region')} probed; the probes' longest outage was "
-            f"{details['longest_outage_ns'] / SECOND:.0f} s, the bound for stalls {begin.bound_ms / 1000:g} s"
+            f"{details['longest_outage_ns'] / SECOND:.0f} s, the bound for stalls {begin.bound_ms / 1000:g} s{look}"
         )
         verdict = found.verdict(NAME, doubts[0] if doubts else "", details=details)
         if set(found.counts) == {_OF_LIBRARY}:
@@ -95,6 +107,15 @@ class ProgressChecker:
             yield End(str(error))
         else:
             yield End(f"{PROBES.name} ends before the probes did")
+
+
+def _without_repeats(stalls: list[Stall]) -> Iterator[Stall]:
+    """Leave out a stall of the first look if the later probes, which write, prove the stall that explains it."""
+    with_writes = [each for each in stalls if each.proof and each.last.kind not in WITHOUT_WRITE]
+    for stall in stalls:
+        later = (each.last for each in with_writes if each.end > stall.end and stall.last.kind in WITHOUT_WRITE)
+        if not any(each.region == stall.last.region or each.kind in ("timestamps", "region") for each in later):
+            yield stall
 
 
 def comparable(comparison: Comparison) -> Iterator[tuple[str, str]]:

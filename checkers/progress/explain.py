@@ -7,9 +7,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from quorumquake.checkers.progress.promise import OF_ONE_MEMBER
 from quorumquake.checkers.progress.stalls import Stall
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.probes import Attempt, Kind, ReplicaState
+from quorumquake.harness.core.probes import WITHOUT_WRITE, Attempt, FirstLook, Kind, ReplicaState
 from quorumquake.harness.core.text import instant, listed, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
@@ -21,6 +22,17 @@ _SYMPTOMS: Final[dict[Kind, str]] = {
     "resolved-ts": "the resolved timestamp of region {region} stood still on {node}",
     "replica": "the replica of region {region} on {name} was stuck",
     "library": "the client library failed to write key {name}",
+    "member": "the member {name} of PD did not follow its leader",
+    "route": "without a write, PD and the replicas of region {region} disagreed",
+    "agreement": "without a write, the replica of region {region} on {name} did not agree with a leader",
+    "read": "without a write, the replica of region {region} on {name} served no read",
+    "safe-ts": "without a write, the safe timestamp of region {region} stayed behind on {name}",
+}
+_NAMES: Final[dict[Kind, str]] = {
+    "member": "stalled-agreement",
+    "route": "stalled-agreement",
+    "read": "stalled-read",
+    "safe-ts": "stalled-safe-ts",
 }
 _OF_ANY_SERVER: Final = ("stalled-timestamps", "stalled-region", "stalled-key")
 _ERROR: Final = 300  # characters
@@ -33,7 +45,7 @@ def symptom_of(attempt: Attempt) -> str:
 
 def name_of(stall: Stall) -> str:
     """Return the name of its anomaly."""
-    return f"stalled-{stall.last.kind}"
+    return _NAMES.get(stall.last.kind, f"stalled-{stall.last.kind}")
 
 
 def summary_of(stall: Stall) -> str:
@@ -44,11 +56,12 @@ def summary_of(stall: Stall) -> str:
 def facts_of(stall: Stall) -> Facts:
     """Return the facts of a proved stall. Its nodes are the stuck one, or else the last asked one and all others."""
     last, replicas = stall.last, (stall.proof and stall.proof.replicas) or {}
-    stuck = {"replica": (last.name,), "resolved-ts": (last.node,)}.get(last.kind)
+    stuck = (last.name,) if last.kind in OF_ONE_MEMBER else (last.node,) if last.kind == "resolved-ts" else ()
     applied = {node: each.applied for node, each in replicas.items() if isinstance(each, ReplicaState)}
-    is_behind = last.kind == "replica" and last.name in applied and applied[last.name] < max(applied.values())
+    is_of_log = last.kind in ("replica", "agreement")
+    is_behind = is_of_log and last.name in applied and applied[last.name] < max(applied.values())
     own = Facts(
-        nodes=stuck or tuple(dict.fromkeys((last.node, *sorted(replicas)))),
+        nodes=stuck or tuple(dict.fromkeys(filter(None, (last.node, *sorted(replicas))))),
         regions=(last.region,) if last.region else (),
         stored_keys=(last.name,) if last.kind in ("key", "library") else (),
         applied=applied[last.name] if is_behind else 0,
@@ -62,20 +75,28 @@ def last_error(name: str, facts: Facts) -> str:
     return f"The last error{asked}: {printable(facts.message, _ERROR).rstrip('.')}."
 
 
-def explain(stall: Stall, bound_ms: int, faults: Sequence[InjectedFault]) -> str:
+def explain(stall: Stall, faults: Sequence[InjectedFault]) -> str:
     """Return the explanation of a proved stall."""
     proof = stall.proof
     assert proof is not None
     although = f"{proof.node} served direct requests" if proof.kind == "library" else "a majority was healthy"
     replicas = "; ".join(f"{node}: {_state(each)}" for node, each in sorted((proof.replicas or {}).items()))
     sentences = [
-        f"{summary_of(stall)}, although {although}; the bound is {bound_ms / 1000:g} s.",
+        f"{summary_of(stall)}, although {although}; the bound is {stall.bound_ns / SECOND:g} s.",
         _cause(stall, faults),
         last_error(name_of(stall), facts_of(stall)),
-        f"At the bound, the {'members' if proof.kind == 'timestamps' else 'replicas'} said: {replicas}.",
+        f"At the bound, the {'replicas' if proof.region else 'members'} said: {replicas}.",
         "It then recovered while the probes went on." if stall.has_recovered else "",
     ]
     return " ".join(filter(None, sentences))
+
+
+def describe_look(look: FirstLook) -> str:
+    """Return half a sentence on what has passed without a write, and on what was not judged."""
+    passed = [f"{look.passed[kind]} x {name}" for kind, name in WITHOUT_WRITE.items() if kind in look.passed]
+    unjudged = [f"{number} x {printable(what, 200)}" for what, number in look.unjudged.items()]
+    text = f"passed before any write in {(look.end - look.start) / SECOND:.0f} s: {', '.join(passed) or 'nothing'}"
+    return f"{text}; not judged: {', '.join(unjudged)}" if unjudged else text
 
 
 def _cause(stall: Stall, faults: Sequence[InjectedFault]) -> str:

@@ -17,6 +17,7 @@ PROMPT_MS: Final = 1_000  # for a server's answer to another call, and for the h
 # A write that waits in another region holds the resolved timestamps of its whole store back, and it blocks clients.
 _NEED_ALL_REGIONS: Final = ("resolved-ts", "library")
 _NEED_HEALTHY_LEADER: Final = (*_NEED_ALL_REGIONS, "replica")
+OF_ONE_MEMBER: Final = ("replica", "member", "agreement", "read", "safe-ts")  # the attempt's name is a server
 
 
 class Circumstances:
@@ -45,7 +46,7 @@ class Circumstances:
             return "other probes failed at the same time"
         if attempt.lock == "undecided":
             return "a lock could not be resolved"
-        also = {attempt.name} if attempt.kind == "replica" else set()
+        also = {attempt.name} if attempt.kind in OF_ONE_MEMBER else set()
         slow = min((sorted({*each, *also} - self._prompt) for each in self._majorities(attempt)), key=len)
         return f"{listed(slow)} did not answer other calls promptly" if slow else ""
 
@@ -61,6 +62,8 @@ class Circumstances:
         return ""
 
     def _waits_for_others(self, attempt: Attempt) -> bool:
+        if attempt.kind == "safe-ts":  # a region without a leader may hold a write, and so a lock in memory
+            return any(each.kind == "agreement" and each.voters and not each.node for each in self._sweep.attempts)
         if attempt.kind == "library" and "key" in self._failing:
             return True
         return (attempt.kind in _NEED_ALL_REGIONS or attempt.lock == "undecided") and "region" in self._failing

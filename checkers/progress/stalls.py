@@ -7,6 +7,7 @@ from typing import Final
 
 from quorumquake.checkers.progress.promise import Circumstances
 from quorumquake.harness.core.probes import Attempt, Conditions, Subject, Sweep
+from quorumquake.harness.core.time import MILLISECOND
 
 LIBRARY_FAILURES: Final = 5  # operations that must begin and fail while direct requests succeed
 
@@ -17,6 +18,7 @@ class Stall:
 
     Attributes:
         start, end: of the first and of the last failed sweep.
+        bound_ns: the bound, or the longest deadline of its attempts.
         counted: the ns that count towards the bound. Doubtful time is subtracted, so a machine that is slow half of the
             time proves nothing, and one hiccup hides nothing.
         doubt: the last reason why time did not count, or why there is no proof.
@@ -27,6 +29,7 @@ class Stall:
     start: int
     end: int
     last: Attempt
+    bound_ns: int = 0
     counted: int = 0
     doubt: str = ""
     proof: Attempt | None = None
@@ -69,7 +72,7 @@ class StallFinder:
 
     def is_overdue(self, subject: Subject) -> bool:
         """Return whether the bound has passed for a subject."""
-        return subject in self.current and self.current[subject].counted >= self._bound_ns
+        return subject in self.current and self.current[subject].counted >= self.current[subject].bound_ns
 
     def found(self) -> list[Stall]:
         """Return the stalls that are proved, and those that outlasted the bound but are in doubt."""
@@ -84,12 +87,13 @@ class StallFinder:
         stall = self.current.setdefault(attempt.subject, Stall(sweep.start, sweep.end, attempt))
         stall.end = sweep.end
         stall.last = attempt
+        stall.bound_ns = max(stall.bound_ns, attempt.deadline_ms * MILLISECOND or self._bound_ns)
         if doubt := circumstances.doubt(attempt):
             stall.doubt = doubt
             stall.counted = max(stall.counted - (sweep.end - sweep.start), 0)
             return
         stall.counted += sweep.end - sweep.start
-        if not was_overdue or stall.proof is not None:
+        if not was_overdue or stall.counted < stall.bound_ns or stall.proof is not None:
             return
         if doubt := circumstances.doubt_of_replicas(attempt):
             stall.doubt = doubt
@@ -101,10 +105,10 @@ class StallFinder:
             self._ended.append(stall)
 
     def _matters(self, stall: Stall) -> bool:
-        is_suspected = bool(stall.doubt) and stall.end - stall.start > self._bound_ns and stall.last.kind != "library"
+        is_suspected = bool(stall.doubt) and stall.end - stall.start > stall.bound_ns and stall.last.kind != "library"
         return stall.proof is not None or is_suspected
 
 
 def _is_progress(last: Attempt, attempt: Attempt) -> bool:
-    has_new_leader = attempt.kind in ("resolved-ts", "library") and attempt.node != last.node
+    has_new_leader = attempt.kind in ("resolved-ts", "library", "safe-ts") and attempt.node != last.node
     return not attempt.error or attempt.is_late or attempt.mark != last.mark or has_new_leader

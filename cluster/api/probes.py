@@ -34,6 +34,7 @@ class Route(msgspec.Struct, frozen=True):
         peers: the id of the replica on each store, including learners.
         voters: the sets of which each must have a majority; two while the members change.
         lags: the leader has reported a replica as pending, so PD would refuse a merge.
+        witnesses: the stores whose replicas keep only the log, and serve no reads.
     """
 
     id: int
@@ -44,6 +45,7 @@ class Route(msgspec.Struct, frozen=True):
     peers: dict[str, int]
     voters: tuple[tuple[str, ...], ...]
     lags: bool = False
+    witnesses: tuple[str, ...] = ()
 
     def contains(self, key: bytes) -> bool:
         """Return whether the key is in the region."""
@@ -71,6 +73,19 @@ class Answer(msgspec.Struct, frozen=True):
     leader: str = ""
     ts: int = 0
     lock: MetLock | None = None
+
+
+class SafeTs(msgspec.Struct, frozen=True):
+    """The timestamp up to which a replica serves stale reads.
+
+    Attributes:
+        silent_ms: for how long no leader has sent the replica a safe timestamp.
+        is_paused: the replica holds it back, as during a snapshot or a merge.
+    """
+
+    ts: int
+    silent_ms: int = 0
+    is_paused: bool = False
 
 
 class Probes(Protocol):
@@ -122,6 +137,10 @@ class Probes(Protocol):
 
     async def resolved_ts(self, route: Route, store: str) -> Answer:
         """Ask a region's leader for its resolved timestamp, which is 0 while it tracks none."""
+        ...
+
+    async def safe_ts(self, route: Route, store: str) -> SafeTs | Answer:
+        """Return the safe timestamp of any replica, without waking it."""
         ...
 
     async def replica(self, route: Route, store: str) -> ReplicaState | Answer:

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.api.probes import Answer, MetLock, Route
+from quorumquake.cluster.api.probes import Answer, MetLock, Route, SafeTs
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_locks import COMMIT_TTL_MS, try_to_resolve
 from quorumquake.cluster.sim.client_rpc import RPC_TIMEOUT_NS, Budget, ClusterConnection, Rpc
@@ -115,6 +115,11 @@ class SimProbes:
             return peer
         self._tikv[store].resolver.request(peer)
         return Answer("served", ts=peer.replica_reads.resolved.newest)
+
+    async def safe_ts(self, route: Route, store: str) -> SafeTs | Answer:
+        """Return the newest resolved timestamp that a replica has heard of."""
+        answer = await self.resolved_ts(route, store)
+        return SafeTs(answer.ts) if answer.outcome == "served" else answer
 
     async def replica(self, route: Route, store: str) -> ReplicaState | Answer:
         """Return the state of a replica."""

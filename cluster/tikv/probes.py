@@ -10,7 +10,7 @@ from typing import Any, BinaryIO, Final, NamedTuple
 
 import httpx
 
-from quorumquake.cluster.api.probes import Answer, MetLock, Route
+from quorumquake.cluster.api.probes import Answer, MetLock, Route, SafeTs
 from quorumquake.cluster.hosts.tunnels import go_environment
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
@@ -191,6 +191,13 @@ class TikvProbes:
         """Return the resolved timestamp of a replica. A follower answers with 0."""
         return _answer_of(await self._ask_replica("resolved-ts", route, store), self._store_names)
 
+    async def safe_ts(self, route: Route, store: str) -> SafeTs | Answer:
+        """Return the safe timestamp of a replica."""
+        reply = await self._ask_replica("safe-ts", route, store)
+        if reply.outcome != "served":
+            return _answer_of(reply, self._store_names)
+        return SafeTs(reply.ts, reply.silent_ms, reply.is_paused)
+
     async def replica(self, route: Route, store: str) -> ReplicaState | Answer:
         """Read the state of a replica from the status port, of which ``ping`` says nothing."""
         known = self._stores.get(store)
@@ -247,7 +254,8 @@ class TikvProbes:
         peers = {self._name_of(store): peer for store, peer in region.peers.items()}
         voters = tuple(tuple(sorted(map(self._name_of, each))) for each in region.voters)
         leader = self._name_of(region.leader)
-        return Route(region.id, region.start, region.end, region.epoch, leader, peers, voters, region.lags)
+        witnesses = tuple(map(self._name_of, region.witnesses))
+        return Route(region.id, region.start, region.end, region.epoch, leader, peers, voters, region.lags, witnesses)
 
     async def _ask_member(self, op: str, member: str, limit_s: float, **fields: Any) -> ProbeReply:
         if (address := self._members().get(member)) is None:

@@ -16,6 +16,7 @@ def timers_of(tikv: Table, pd: Table) -> Timers:
     ticks = positive_number(tikv, "raftstore.raft-election-timeout-ticks", 10)
     most_ticks = positive_number(tikv, "raftstore.raft-max-election-timeout-ticks", 2 * ticks)
     has_resolved_ts = value_at(tikv, "resolved-ts.enable", default=True)
+    hibernates = value_at(tikv, "raftstore.hibernate-regions", default=True)
     has_quota = any(str(value_at(tikv, f"quota.foreground-{name}", 0)).strip("0.KMGiB ") for name in _QUOTAS)
     return Timers(
         election_ms=most_ticks * duration_ms(tikv, "raftstore.raft-base-tick-interval", "1s"),
@@ -23,6 +24,9 @@ def timers_of(tikv: Table, pd: Table) -> Timers:
         resolved_ms=duration_ms(tikv, "resolved-ts.advance-ts-interval", "20s") if has_resolved_ts else 0,
         pd_election_ms=1000 * positive_number(pd, "lease", 5) + 2 * duration_ms(pd, "election-interval", "3s"),
         throttle_ms=duration_ms(tikv, "quota.max-delay-duration", "500ms") if has_quota else 0,
+        region_heartbeat_ms=duration_ms(tikv, "raftstore.pd-heartbeat-tick-interval", "1m"),
+        stale_check_ms=duration_ms(tikv, "raftstore.peer-stale-state-check-interval", "5m") if hibernates else 0,
+        limits_resolver=value_at(tikv, "resolved-ts.memory-quota") is not None,
     )
 
 

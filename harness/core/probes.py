@@ -9,7 +9,18 @@ import msgspec
 from quorumquake.harness.core.record import Record
 from quorumquake.harness.core.stall_bound import Timers
 
-Kind = Literal["timestamps", "region", "key", "resolved-ts", "replica", "library"]
+Kind = Literal[
+    "timestamps", "region", "key", "resolved-ts", "replica", "library",
+    "member", "route", "agreement", "read", "safe-ts",
+]  # fmt: skip
+# The kinds of the first look, which writes nothing, and what one probe of each is called.
+WITHOUT_WRITE: Final[dict[str, str]] = {
+    "member": "member of PD",
+    "route": "region in PD",
+    "agreement": "replica",
+    "read": "read",
+    "safe-ts": "safe timestamp",
+}
 Subject = tuple[Kind, int, str]  # an attempt's kind, region and name
 LockState = Literal[
     "untried",  # the probes must not resolve it yet, or have no client for that
@@ -60,7 +71,7 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         region: the region's id; 0 for PD.
-        name: the key, or the store of the replica; else empty.
+        name: the key, the store of the replica, or the member of PD; else empty.
         node: the server that was asked last.
         error: why it did not serve; empty if it did.
         is_late: an earlier probe was served after its deadline.
@@ -75,6 +86,7 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
             only the leader's state, and only while its disk hangs.
         failures: of a library, when its last failed operations on the key began.
         has_vanished: after the bound, PD has just named the region's stores, and each says that it has no replica.
+        deadline_ms: for how long it may fail; 0 stands for the bound.
     """
 
     kind: Kind
@@ -91,6 +103,7 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
     replicas: dict[str, ReplicaState | str] | None = None
     failures: tuple[int, ...] = ()
     has_vanished: bool = False
+    deadline_ms: int = 0
 
     @property
     def subject(self) -> Subject:
@@ -147,11 +160,25 @@ class Comparison(msgspec.Struct, frozen=True, tag="comparison"):
     replicas: dict[str, ReplicaRecords | str]
 
 
+class FirstLook(msgspec.Struct, frozen=True, tag="first-look"):
+    """What the sweeps before the first write of ``settle`` have shown.
+
+    Attributes:
+        passed: how many subjects of each kind have passed.
+        unjudged: how many have no verdict, by their name and the reason.
+    """
+
+    start: int
+    end: int
+    passed: dict[str, int]
+    unjudged: dict[str, int]
+
+
 class End(msgspec.Struct, frozen=True, tag="end"):
     """The last entry. ``failure`` says why the probes ended early."""
 
     failure: str = ""
 
 
-Entry = Begin | Sweep | Comparison | End
+Entry = Begin | Sweep | Comparison | FirstLook | End
 PROBES: Final = Record[Entry]("probes.jsonl", Entry)

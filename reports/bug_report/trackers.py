@@ -86,7 +86,8 @@ def tracker_of(results: Results, anomaly: Anomaly, library: str, description: Ma
     if anomaly.name == "stalled-library":
         return library_tracker(library)
     if verdict.checker == PROGRESS:  # the probes use no library
-        return PD if anomaly.name == "stalled-timestamps" else TIKV
+        is_of_members = anomaly.name == "stalled-agreement" and not anomaly.about.regions
+        return PD if anomaly.name == "stalled-timestamps" or is_of_members else TIKV
     tracker = PD if results.workload == "tso" else TIKV
     has_gaps = any(each.checker == TAP and each.assumed for each in results.verdicts)
     is_undecided = has_gaps or verdict.checker == CLIENT_ANOMALY or library == "tikv-client"

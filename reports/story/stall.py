@@ -15,8 +15,14 @@ from quorumquake.reports.story.events import region_events, region_lines
 from quorumquake.reports.story.model import Step, Story, StoryLine
 from quorumquake.reports.story.repeats import Repeat, add_repeats, region_repeats, warning_repeats
 
-_OF_ONE_STORE: Final = ("stalled-replica", "stalled-resolved-ts", "serving-removed-replica")
-STUCK: Final = (*_OF_ONE_STORE, "stalled-region", "stalled-key", "stalled-timestamps")
+_OF_ONE_STORE: Final = (
+    "stalled-replica",
+    "stalled-resolved-ts",
+    "stalled-read",
+    "stalled-safe-ts",
+    "serving-removed-replica",
+)
+STUCK: Final = (*_OF_ONE_STORE, "stalled-agreement", "stalled-region", "stalled-key", "stalled-timestamps")
 _EVENTS: Final = 30
 _CENTRAL: Final = 8
 _LINES: Final = 40

@@ -39,8 +39,8 @@ def folder(tmp_path):
 def story_in(folder):
     replicas = {node: ReplicaState("follower", 6, "kv1", 12, 12, at, (1, 1)) for node, at in (("kv1", 12), ("kv2", 8))}
     attempt = Attempt("replica", 1, "kv2", "kv1", "it has applied index 8 of 12", replicas=replicas)
-    stall = Stall(30 * SECOND, 99 * SECOND, attempt, proof=attempt)
-    text = f"stalled-replica: {explain(stall, 64_000, [])}"
+    stall = Stall(30 * SECOND, 99 * SECOND, attempt, 64 * SECOND, proof=attempt)
+    text = f"stalled-replica: {explain(stall, [])}"
     anomaly = Anomaly("stalled-replica", [], text, start_ns=stall.start, end_ns=stall.end, facts=facts_of(stall))
     verdict = Verdict("progress", False, [anomaly])
     results = Results(valid=False, verdicts=[verdict], cluster="docker")

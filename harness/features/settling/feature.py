@@ -20,13 +20,14 @@ from quorumquake.harness.core.interfaces import Checker, Generator, Section, Wor
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.probes import PROBES, Begin, Conditions, End
 from quorumquake.harness.core.settling import SweptLock
-from quorumquake.harness.core.time import Clock
+from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import BackgroundTask, CheckCase, NemesisOps, Phase
+from quorumquake.harness.features.settling.first_look import FirstLooker
 from quorumquake.harness.features.settling.locks import LockProbe
 from quorumquake.harness.features.settling.prober import Prober
 from quorumquake.harness.features.settling.record import ProbeRecord
-from quorumquake.harness.features.settling.steps import settle
+from quorumquake.harness.features.settling.steps import PATIENCE, settle
 from quorumquake.harness.features.settling.surroundings import FaultWatch, KeyWatch
 from quorumquake.harness.features.settling.watch import Watch
 from quorumquake.harness.history.fault_rows import Setup
@@ -59,6 +60,11 @@ class Settling(RecordedCheck):
     def _creates_cluster(self) -> bool:
         return self.spec.simulated or self.spec.cluster_choice.new_servers
 
+    @property
+    def _looks_first(self) -> bool:
+        """Whether ``settle`` begins without writes. That takes time, which would change the history of each seed."""
+        return not self.spec.simulated
+
     def refuse(self, workload: Workload) -> None:
         if not self.spec.simulated and not self.spec.cluster_choice.real_tikv:
             raise UsageError("--probes needs a cluster of TiKV: omit it")
@@ -79,7 +85,7 @@ class Settling(RecordedCheck):
             if self._probes is not None:
                 self._prober = Prober(self._probes, self._record, clock, self._conditions, self._prefix)
                 invoked = record(Op(-1, clock.now(), NEMESIS, INFO, SETTLE, {}))
-                record((await self._settle(invoked)).replace(time=clock.now()))
+                record((await self._settle(invoked, has_run=False)).replace(time=clock.now()))
 
     def _prepare(self) -> bool:
         """Return whether probes are possible."""
@@ -172,11 +178,14 @@ class Settling(RecordedCheck):
     def nemesis_ops(self) -> NemesisOps:
         return {SETTLE: self._settle} if self._creates_cluster else {}
 
-    async def _settle(self, op: Op) -> Op:
+    async def _settle(self, op: Op, *, has_run: bool = True) -> Op:
         self._is_settling = True
         async with self._watching, contextlib.AsyncExitStack() as stack:
             with self._noting_failure():
                 if self._prober is not None:
+                    if has_run and self._looks_first:
+                        await self._prober.probes.cancel_orders()
+                        await FirstLooker(self._prober, self.spec.time_limit_ns // MILLISECOND).look(PATIENCE)
                     locks = await self._open_locks(stack)
                     result = await settle(self._prober, locks, self._keys.keys(), self._safe_point, self._end_key())
                     return op.replace(value=msgspec.to_builtins(result))

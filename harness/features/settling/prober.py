@@ -26,6 +26,7 @@ _TIMESTAMPS: Final[Subject] = ("timestamps", 0, "")
 _STANDS_STILL: Final = "the time in its timestamps stands still"
 
 ProbeRegion = Callable[[Route], Awaitable[list[Attempt]]]
+ProbeMembers = Callable[[], Awaitable[list[Attempt]]]
 
 
 class Prober:
@@ -38,6 +39,7 @@ class Prober:
     Attributes:
         stalls: what the record proves so far.
         routes: the regions, as PD last reported them.
+        ts: the last timestamp of PD.
     """
 
     def __init__(
@@ -56,7 +58,7 @@ class Prober:
         self._router = Router()
         self._numbers = itertools.count()
         self._pd = ""  # the member that gave the last timestamp
-        self._ts = 0
+        self.ts = 0
         self._lag_ns = 0
         self._hanging: set[str] = set()  # the servers whose disk hangs, and which still answer
         self._resolved: dict[int, tuple[str, int]] = {}  # each region's last resolved timestamp, with its store
@@ -67,8 +69,8 @@ class Prober:
 
     # A sweep.
 
-    async def sweep(self, probe_region: ProbeRegion) -> list[Attempt]:
-        """Ask PD for a timestamp, and if it gives one, call ``probe_region`` for each region. Return the attempts."""
+    async def sweep(self, probe_region: ProbeRegion, probe_members: ProbeMembers | None = None) -> list[Attempt]:
+        """Ask PD for a timestamp, and if it gives one, probe each region and PD's members. Return the attempts."""
         start = self.clock.now()
         self._lag_ns = 0
         members = await self.probes.members()
@@ -80,6 +82,7 @@ class Prober:
             if not attempts[0].error:
                 await self.load_routes()
                 attempts += itertools.chain(*await all_of(self._probe(each, probe_region) for each in self.routes))
+                attempts += await probe_members() if probe_members else []
             answers_ms = {node: ms for node, ms in zip(nodes, await pings, strict=True) if ms is not None}
             before_sync = self.clock.now()
             await self.record.sync()
@@ -124,7 +127,7 @@ class Prober:
                 errors[member] = await self._why_not_current(member, answer)
                 if not errors[member]:
                     self._pd = member
-                    self._ts = answer.ts
+                    self.ts = answer.ts
                     return Attempt("timestamps", node=member)
         states = dict(zip(members, await all_of(map(self.probes.member_state, members)), strict=True))
         node = min(errors, key=lambda each: (not errors[each].startswith(_STANDS_STILL), not _leads(states[each])))
@@ -146,7 +149,7 @@ class Prober:
         if answer.outcome != "served":
             return answer.error or answer.outcome
         physical_ms = answer.ts >> LOGICAL_BITS
-        if physical_ms != self._ts >> LOGICAL_BITS or (wall_ms := await self.probes.wall_ms(member)) is None:
+        if physical_ms != self.ts >> LOGICAL_BITS or (wall_ms := await self.probes.wall_ms(member)) is None:
             return ""
         behind_ms = wall_ms - physical_ms
         return f"{_STANDS_STILL}, {behind_ms // 1000} s behind its own clock" if behind_ms > _STALE_MS else ""
@@ -197,7 +200,7 @@ class Prober:
             return None
         subject: Subject = ("region", route.id, "")
         stall = self.stalls.current.get(subject)
-        ts = (await self.probes.timestamp(self._pd, DEADLINE_S)).ts or self._ts  # TiKV warns if a start_ts returns
+        ts = (await self.probes.timestamp(self._pd, DEADLINE_S)).ts or self.ts  # TiKV warns if a start_ts returns
 
         def ask(store: str) -> Request:
             return self._deadlines.ask(subject, self.probes.write(route, store, key, ts, self._limit_s))
@@ -210,12 +213,12 @@ class Prober:
         key = max(route.start, self._prefix) + b"\0probe-%d" % next(self._numbers)
         return key if route.contains(key) and key.startswith(self._prefix) else None
 
-    async def read(self, route: Route, store: str) -> Answer:
-        """Read a key of our own on a follower. A read that is impossible counts as served."""
+    async def read(self, subject: Subject, route: Route) -> Answer:
+        """Read a key of our own on the store that the subject names. A read that is impossible counts as served."""
         if (key := self._new_key(route)) is None:
             return Answer("served")
-        request = self.probes.read(route, store, key, self._ts, self._limit_s)
-        answer = await self._deadlines.ask(("replica", route.id, store), request)
+        request = self.probes.read(route, subject[2], key, self.ts, self._limit_s)
+        answer = await self._deadlines.ask(subject, request)
         if answer.outcome in ("served", "unsupported"):
             return Answer("served")
         return Answer(answer.outcome, f"it has caught up, but serves no read: {answer.error}")
@@ -223,7 +226,7 @@ class Prober:
     async def lock(self, route: Route, leader: str, key: bytes) -> Attempt | None:
         """Read and lock a key of the workload, and resolve a lock that is in the way. Return None for raw keys."""
         subject: Subject = ("key", route.id, key_name(key))
-        answer = await self._deadlines.ask(subject, self.probes.lock(route, leader, key, self._ts, self._limit_s))
+        answer = await self._deadlines.ask(subject, self.probes.lock(route, leader, key, self.ts, self._limit_s))
         if answer.outcome == "unsupported":
             return None
         attempt = self.attempt(subject, route, Reply(leader, answer, (leader,)))
@@ -252,7 +255,7 @@ class Prober:
         """Return the failed attempt of a resolved timestamp, with the lock that holds it back."""
         subject: Subject = ("resolved-ts", route.id, "")
         # A scan counts as a read, so it must not be ahead of PD.
-        scan = await self.probes.oldest_lock(route, leader, max(ts, min(ts + 1, self._ts)) if ts else self._ts)
+        scan = await self.probes.oldest_lock(route, leader, max(ts, min(ts + 1, self.ts)) if ts else self.ts)
         if scan.outcome not in ("served", "locked"):
             return Attempt(*subject, leader, f"the locks cannot be scanned: {scan.error}")
         why = f"behind the lock of transaction {scan.lock.start_ts}" if scan.lock else "and no lock is that old"

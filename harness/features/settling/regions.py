@@ -137,7 +137,7 @@ class RegionProbe:
         answer = catch_up(state, route.peers[store], target)
         progress = state.applied if isinstance(state, ReplicaState) else 0
         if answer.outcome == "served" and store != leader:
-            answer = await self._prober.read(route, store)
+            answer = await self._prober.read(("replica", route.id, store), route)
             progress = target  # further entries do not help a read
         attempt = self._prober.attempt(("replica", route.id, store), route, Reply(leader, answer, (leader,)))
         return replace(attempt, mark=progress)

@@ -11,6 +11,7 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from quorumquake.harness.core.probes import WITHOUT_WRITE
 from quorumquake.harness.core.settling import SettleResult
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.settling.comparison import compare_replicas
@@ -51,7 +52,7 @@ async def settle(
         return obstacles + await locks.look() if regions.waits_only_for_locks else obstacles
 
     def has_stalled() -> bool:
-        stalls = prober.stalls.current.values()
+        stalls = [each for each in prober.stalls.current.values() if each.last.kind not in WITHOUT_WRITE]
         return any(each.proof and each.counted >= prober.bound_ns + _LAST_TRIES_NS for each in stalls)
 
     await prober.probes.cancel_orders()  # PD would go on with those of the last faults

@@ -24,6 +24,7 @@ class RegionView(msgspec.Struct, frozen=True):
     start: bytes = b""
     end: bytes = b""
     lags: bool = False
+    witnesses: list[int] = []
 
 
 class StoreView(msgspec.Struct, frozen=True):
@@ -51,6 +52,8 @@ class ProbeReply(msgspec.Struct, frozen=True):
     id: int = 0
     leader: int = 0
     ts: int = 0
+    silent_ms: int = 0
+    is_paused: bool = False
     lock: MetLock | None = None
     lock_state: LockState = "untried"
     regions: list[RegionView] = []

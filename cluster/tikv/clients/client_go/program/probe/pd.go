@@ -23,6 +23,8 @@ type regionView struct {
 	Peers  map[uint64]uint64 `json:"peers"`
 	Voters [][]uint64        `json:"voters"`
 	Lags   bool              `json:"lags,omitempty"`
+
+	Witnesses []uint64 `json:"witnesses,omitempty"`
 }
 
 type storeView struct {
@@ -69,7 +71,7 @@ func (c call) routes(ctx context.Context) reply {
 		if start, end, hasKeys := c.clip(region.GetStartKey(), region.GetEndKey()); hasKeys {
 			peers, voters := membersOf(region)
 			leader, lags := each.Leader.GetStoreId(), len(each.PendingPeers) > 0
-			view := regionView{region.GetId(), start, end, epochOf(region), leader, peers, voters, lags}
+			view := regionView{region.GetId(), start, end, epochOf(region), leader, peers, voters, lags, witnessesOf(region)}
 			answer.Regions = append(answer.Regions, view)
 		}
 	}
@@ -78,6 +80,15 @@ func (c call) routes(ctx context.Context) reply {
 
 func epochOf(region *metapb.Region) [2]uint64 {
 	return [2]uint64{region.GetRegionEpoch().GetVersion(), region.GetRegionEpoch().GetConfVer()}
+}
+
+func witnessesOf(region *metapb.Region) (stores []uint64) {
+	for _, peer := range region.GetPeers() {
+		if peer.IsWitness {
+			stores = append(stores, peer.StoreId)
+		}
+	}
+	return stores
 }
 
 // membersOf returns the replica on each store, and the voters: in joint consensus the new ones and the old ones.

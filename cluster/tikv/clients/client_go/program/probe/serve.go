@@ -49,6 +49,8 @@ type reply struct {
 	Error     string       `json:"error,omitempty"`
 	Leader    uint64       `json:"leader,omitempty"` // the id of a store, or of a member of PD
 	TS        uint64       `json:"ts,omitempty"`
+	SilentMS  uint64       `json:"silent_ms,omitempty"`
+	IsPaused  bool         `json:"is_paused,omitempty"`
 	Lock      *metLock     `json:"lock,omitempty"`
 	LockState string       `json:"lock_state,omitempty"`
 	Regions   []regionView `json:"regions,omitempty"`
@@ -76,6 +78,7 @@ var operations = map[string]func(call, context.Context) reply{
 	"lock":        withoutRaw(call.lock),
 	"oldest-lock": withoutRaw(call.oldestLock),
 	"resolved-ts": withoutRaw(call.resolvedTS),
+	"safe-ts":     withoutRaw(call.safeTS),
 	"records":     withoutRaw(call.records),
 }
 

@@ -115,6 +115,15 @@ func TestOutcomesAndTheirRequests(t *testing.T) {
 	}
 }
 
+func TestASafeTimestampIsThatOfTheReplicaAndNotOfItsResolver(t *testing.T) {
+	b := start(t, script{"GetRegionReadProgress": &debugpb.GetRegionReadProgressResponse{
+		RegionReadProgressExist: true, SafeTs: 7, ResolvedTs: 9, DurationToLastConsumeLeaderMs: 1<<64 - 1,
+	}}, false)
+	answer := b.ask(request{Op: "safe-ts"})
+	tikvtest.ExpectText(t, []any{answer.Outcome, answer.TS, answer.SilentMS}, "[served 7 9223372036854775807]")
+	tikvtest.ExpectText(t, b.methods, "[GetRegionReadProgress]")
+}
+
 func TestRawKeysGetNoTransactionalCall(t *testing.T) {
 	b := start(t, nil, true)
 	ops := []string{"ping", "write", "read", "lock", "oldest-lock", "resolved-ts", "records"}
@@ -150,7 +159,7 @@ func TestAFollowerOfPDNamesTheLeader(t *testing.T) {
 func TestRoutesEndWithTheKeyspaceAndKnowJointConsensus(t *testing.T) {
 	peers := []*metapb.Peer{
 		{Id: 11, StoreId: 1}, {Id: 12, StoreId: 2, Role: metapb.PeerRole_Learner},
-		{Id: 13, StoreId: 3, Role: metapb.PeerRole_IncomingVoter},
+		{Id: 13, StoreId: 3, Role: metapb.PeerRole_IncomingVoter, IsWitness: true},
 		{Id: 14, StoreId: 4, Role: metapb.PeerRole_DemotingVoter},
 	}
 	middle, end := ours.border(ours.full([]byte{9})), ours.border(ours.fullEnd(nil))
@@ -160,8 +169,8 @@ func TestRoutesEndWithTheKeyspaceAndKnowJointConsensus(t *testing.T) {
 		{Region: &metapb.Region{Id: 8, StartKey: end}},
 	}}}, false)
 	tikvtest.ExpectText(t, b.ask(request{Op: "routes"}).Regions,
-		"[{6 [] [9] [0 0] 1 map[1:11 2:12] [[1]] false} "+
-			"{7 [9] [] [0 0] 0 map[1:11 2:12 3:13 4:14] [[1 3] [1 4]] true}]")
+		"[{6 [] [9] [0 0] 1 map[1:11 2:12] [[1]] false []} "+
+			"{7 [9] [] [0 0] 0 map[1:11 2:12 3:13 4:14] [[1 3] [1 4]] true [3]}]")
 }
 
 func TestTheOldestOfManyLocksIsFound(t *testing.T) {

@@ -149,17 +149,32 @@ func (c call) oldestLock(ctx context.Context) reply {
 // resolvedTS returns the timestamp of the region's resolver, which only a leader has. The field SafeTs would not do:
 // a follower has one too, and a merge lowers it.
 func (c call) resolvedTS(ctx context.Context) reply {
+	progress, answer := c.readProgress(ctx)
+	answer.TS = progress.GetResolvedTs()
+	return answer
+}
+
+// safeTS returns the timestamp up to which the replica serves stale reads, and how long ago a leader last sent it one.
+func (c call) safeTS(ctx context.Context) reply {
+	progress, answer := c.readProgress(ctx)
+	answer.TS, answer.IsPaused = progress.GetSafeTs(), progress.GetRegionReadProgressPaused()
+	answer.SilentMS = min(progress.GetDurationToLastConsumeLeaderMs(), math.MaxInt64) // TiKV's "never" is larger
+	return answer
+}
+
+// readProgress reads the store's memory, which wakes no region. After a failure, the progress is nil.
+func (c call) readProgress(ctx context.Context) (*debugpb.GetRegionReadProgressResponse, reply) {
 	asked := &debugpb.GetRegionReadProgressRequest{RegionId: c.Replica.Region}
 	progress, err := debugpb.NewDebugClient(c.conn).GetRegionReadProgress(ctx, asked)
 	switch {
 	case err != nil:
-		return ofCall(err)
+		return nil, ofCall(err)
 	case strings.Contains(progress.Error, "not enabled"):
-		return failure(unsupported, progress.Error)
+		return nil, failure(unsupported, progress.Error)
 	case progress.Error != "":
-		return failure(refused, progress.Error)
+		return nil, failure(refused, progress.Error)
 	case !progress.RegionReadProgressExist:
-		return failure(notLeader, "RegionNotFound")
+		return nil, failure(notLeader, "RegionNotFound")
 	}
-	return reply{Outcome: served, TS: progress.ResolvedTs}
+	return progress, reply{Outcome: served}
 }

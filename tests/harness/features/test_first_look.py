@@ -1,0 +1,178 @@
+"""The look before the first write of ``settle``, on the simulated cluster. A write cures each planted bug."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from quorumquake.checkers.invariants import MEASURED
+from quorumquake.cluster.api.probes import Answer, MetLock, SafeTs
+from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.cluster.sim.probes import SimProbes
+from quorumquake.cluster.tikv.timers import timers_of
+from quorumquake.harness.campaigns.shrink import simulate_and_judge
+from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.features.settling.feature import Settling
+from quorumquake.harness.run.plan import make_spec
+
+RUN_S = 60
+QUICK = Timers(1_000, 1_000, 1_000, 1_000, 3_000, region_heartbeat_ms=2_000, stale_check_ms=0)
+
+
+class Bench:
+    """Runs a bank whose only probes are those of ``settle``."""
+
+    def __init__(self, monkeypatch):
+        self._patch = monkeypatch.setattr
+        self._is_cured = False
+        self.write_cures = True
+        write = SimProbes.write
+
+        async def cure(*arguments):
+            self._is_cured = self.write_cures
+            return await write(*arguments)
+
+        self._patch(SimProbes, "write", cure)
+        self._patch(Settling, "_looks_first", True)
+        self._patch(Settling, "_watch", lambda *_: asyncio.sleep(0))
+
+    def plant(self, method, wrong, applies=lambda route, store, *_: (route.id, store) == (1, "kv3")):
+        right = getattr(SimProbes, method)
+
+        async def planted(probes, *arguments):
+            answer = await right(probes, *arguments)
+            return wrong(answer) if not self._is_cured and applies(*arguments) else answer
+
+        self._patch(SimProbes, method, planted)
+
+    def progress(self, timers=QUICK, **options):
+        if timers:
+            self._patch(SimCluster, "_timers", lambda _: timers)
+        usual = {"probes": True, "nemesis": "none", "rate": 0.3, "time_limit": f"{RUN_S}s", "seed": 1}
+        results, _ = simulate_and_judge(make_spec("bank", **usual | options))
+        return next(each for each in results.verdicts if each.checker == "progress")
+
+
+@pytest.fixture
+def bench(monkeypatch):
+    return Bench(monkeypatch)
+
+
+def always(*_):
+    return True
+
+
+def with_other_leader(routes):
+    return [replace(each, leader="kv9") if each.id == 1 else each for each in routes]
+
+
+def with_old_epoch(routes):
+    return [replace(each, epoch=(0, 0)) if each.id == 1 else each for each in routes]
+
+
+BUGS = {
+    "safe timestamp stands still": ("stalled-safe-ts", "safe_ts", lambda _: SafeTs(5)),
+    "no read": ("stalled-read", "read", lambda _: Answer("timeout")),
+    "log behind": ("stalled-agreement", "replica", lambda state: replace(state, role="follower", applied=0)),
+    "old epoch": ("stalled-agreement", "replica", lambda state: replace(state, epoch=(0, 0))),
+    "old term": ("stalled-agreement", "replica", lambda state: replace(state, term=0)),
+    "no leader": ("stalled-agreement", "replica", lambda state: replace(state, role="follower"), always),
+    "PD has another leader": ("stalled-agreement", "routes", with_other_leader, always),
+    "PD has an old epoch": ("stalled-agreement", "routes", with_old_epoch, always),
+    "member of PD behind": ("stalled-agreement", "member_state", lambda state: replace(state, applied=0), "pd2".__eq__),
+}
+
+
+def test_each_replica_of_a_sound_cluster_passes(bench):
+    progress = bench.progress()
+    replicas = 3 * progress.details["regions"]
+    assert progress.valid is True
+    assert progress.details[MEASURED].endswith(f"{replicas} x replica, {replicas} x read, {replicas} x safe timestamp")
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_stall_that_a_write_cures_is_found(bench, bug):
+    name, *planted = BUGS[bug]
+    bench.plant(*planted)
+    progress = bench.progress()
+    assert (progress.valid, set(progress.counts)) == (False, {name})
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_deadline_that_exceeds_the_run_is_not_judged(bench, bug):
+    bench.plant(*BUGS[bug][1:])
+    progress = bench.progress(time_limit="5s")
+    assert progress.valid is True
+    assert "exceeds the run" in progress.details[MEASURED]
+
+
+@pytest.mark.parametrize(("hibernates", "valid"), [(True, True), (False, False)])
+def test_a_hibernating_region_has_until_its_checks_for_a_stale_state(bench, hibernates, valid):
+    bench.plant(*BUGS["PD has another leader"][1:])
+    bench.plant("replica", lambda state: replace(state, hibernates=hibernates), always)
+    assert bench.progress(replace(QUICK, stale_check_ms=RUN_S * 1000)).valid is valid
+
+
+@pytest.mark.parametrize(("lock_ts", "valid"), [(6, True), (7, False)])
+def test_a_safe_timestamp_must_reach_the_oldest_lock(bench, lock_ts, valid):
+    bench.plant("safe_ts", lambda _: SafeTs(5))
+    bench.plant("oldest_lock", lambda _: Answer("locked", "", lock=MetLock(lock_ts, b"")), always)
+    progress = bench.progress()
+    assert progress.valid is valid
+    assert "not judged" not in progress.details[MEASURED]
+
+
+def test_only_a_follower_is_excused_if_no_leader_has_sent_it_a_safe_timestamp(bench):
+    leaders = set()
+    bench.plant("routes", lambda routes: leaders.update((each.id, each.leader) for each in routes) or routes, always)
+    silent = SafeTs(0, silent_ms=10**9)
+    bench.plant("safe_ts", lambda _: silent, lambda route, store: route.id != 1 and (route.id, store) not in leaders)
+    bench.plant("safe_ts", lambda _: silent, lambda route, _: route.id == 1)
+    progress = bench.progress()
+    assert [each.about.regions for each in progress.anomalies] == [(1,)]
+    assert "has sent the follower none" in progress.details[MEASURED]
+
+
+@pytest.mark.parametrize("change", [{"resolved_ms": 0}, {"limits_resolver": True}])
+def test_settings_can_withdraw_the_promise_of_safe_timestamps(bench, change):
+    bench.plant("safe_ts", lambda _: SafeTs(5))
+    assert bench.progress(replace(QUICK, **change)).valid is True
+
+
+def test_a_witness_needs_neither_reads_nor_a_safe_timestamp(bench):
+    bench.plant("routes", lambda routes: [replace(each, witnesses=("kv3",)) for each in routes], always)
+    bench.plant("safe_ts", lambda _: SafeTs(0))
+    bench.plant("read", lambda _: Answer("refused", "IsWitness"))
+    assert bench.progress().valid is True
+
+
+def test_a_region_whose_replicas_disagree_gets_no_request_that_could_wake_it(bench):
+    woken = []
+    bench.plant(*BUGS["old term"][1:])
+    for method in ("read", "oldest_lock"):
+        bench.plant(method, lambda answer: woken.append(answer) or answer, lambda route, *_: route.id == 1)
+    assert (bench.progress().valid, woken) == (False, [])
+
+
+def test_a_stall_that_no_write_cures_keeps_its_name(bench):
+    bench.write_cures = False
+    bench.plant("replica", lambda state: replace(state, role="follower", applied=0))
+    assert set(bench.progress().counts) == {"stalled-replica"}
+
+
+def test_the_deadlines_follow_the_settings():
+    usual = timers_of({}, {})
+    raftstore = {"hibernate-regions": False, "pd-heartbeat-tick-interval": "5m"}
+    other = timers_of({"raftstore": raftstore, "resolved-ts": {"advance-ts-interval": "10m", "memory-quota": 9}}, {})
+    assert usual.sleep_ms > 3 * 300_000 > other.sleep_ms == 0
+    assert other.route_ms > other.bound_ms + 300_000
+    assert other.safe_ts_ms > 2 * 2 * 600_000
+    assert other.limits_resolver
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_a_sound_cluster_passes_after_faults(bench, seed):
+    progress = bench.progress(None, nemesis="all", deep=True, rate=3, time_limit="100s", seed=seed)
+    assert progress.valid is True
+    assert "x safe timestamp" in progress.details[MEASURED]
