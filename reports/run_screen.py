@@ -12,6 +12,8 @@ from typing import Final
 from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.gist import after_gist
 from quorumquake.checkers.invariants import MEASURED
+from quorumquake.checkers.progress.checker import NAME as PROGRESS
+from quorumquake.checkers.progress.checker import UNJUDGED
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
@@ -199,6 +201,7 @@ def _add_untested(screen: FirstScreen, results: Results, untested: Sequence[str]
         screen.fact("not tested", phrase)
     if selects := Selects.of(results):
         screen.fact("not tested", selects.untested())
+    screen.fact("not judged", results.details_of(PROGRESS).get(UNJUDGED, ""))
     screen.fact("not seen", unseen_words(results.reach) if results.reach else "")
 
 

@@ -12,7 +12,14 @@ from quorumquake.checkers.client_library import VERDICTS
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.progress.availability import Availability
-from quorumquake.checkers.progress.explain import describe_look, explain, facts_of, name_of, summary_of
+from quorumquake.checkers.progress.explain import (
+    describe_look,
+    describe_unjudged,
+    explain,
+    facts_of,
+    name_of,
+    summary_of,
+)
 from quorumquake.checkers.progress.stalls import Stall, StallFinder
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
@@ -36,6 +43,7 @@ from quorumquake.harness.history.history import History
 
 NAME: Final = "progress"
 DIVERGED: Final = "diverged-records"
+UNJUDGED: Final = "unjudged"  # in the details: the probes of the first look that have no verdict
 _OF_LIBRARY: Final = "stalled-library"
 _MOST_VOTERS: Final = 12  # the search for a majority is exponential in them
 _FOREIGN: Final = "the run did not create this cluster, so it knows neither its timers nor all its faults"
@@ -59,14 +67,14 @@ class ProgressChecker:
         finder = StallFinder(begin.bound_ms * MILLISECOND)
         availability = Availability()
         found = FoundAnomalies()
-        look = ""
+        look = None
         while not isinstance(entry := next(entries), End):
             if isinstance(entry, Sweep):
                 finder.add(entry)
                 availability.add(entry)
             elif isinstance(entry, Comparison):
                 add_difference(found, entry)
-            look = f"; {describe_look(entry)}" if isinstance(entry, FirstLook) else look
+            look = entry if isinstance(entry, FirstLook) else look
 
         doubts = [entry.failure] if entry.failure else []
         faults = faults_of(cast("History", history))
@@ -85,8 +93,9 @@ class ProgressChecker:
             doubts.append("no region served a probe")
         details[MEASURED] = (
             f"{count(details['regions'], 'region')} probed; the probes' longest outage was "
-            f"{details['longest_outage_ns'] / SECOND:.0f} s, the bound for stalls {begin.bound_ms / 1000:g} s{look}"
+            f"{details['longest_outage_ns'] / SECOND:.0f} s, the bound for stalls {begin.bound_ms / 1000:g} s"
         )
+        details |= _with_look(details[MEASURED], look)
         verdict = found.verdict(NAME, doubts[0] if doubts else "", details=details)
         if set(found.counts) == {_OF_LIBRARY}:
             verdict.valid = of_library
@@ -107,6 +116,10 @@ class ProgressChecker:
             yield End(str(error))
         else:
             yield End(f"{PROBES.name} ends before the probes did")
+
+
+def _with_look(measured: str, look: FirstLook | None) -> dict[str, str]:
+    return {MEASURED: f"{measured}; {describe_look(look)}", UNJUDGED: describe_unjudged(look)} if look else {}
 
 
 def _without_repeats(stalls: list[Stall]) -> Iterator[Stall]:

@@ -94,9 +94,13 @@ def explain(stall: Stall, faults: Sequence[InjectedFault]) -> str:
 def describe_look(look: FirstLook) -> str:
     """Return half a sentence on what has passed without a write, and on what was not judged."""
     passed = [f"{look.passed[kind]} x {name}" for kind, name in WITHOUT_WRITE.items() if kind in look.passed]
-    unjudged = [f"{number} x {printable(what, 200)}" for what, number in look.unjudged.items()]
     text = f"passed before any write in {(look.end - look.start) / SECOND:.0f} s: {', '.join(passed) or 'nothing'}"
-    return f"{text}; not judged: {', '.join(unjudged)}" if unjudged else text
+    return f"{text}; not judged: {describe_unjudged(look)}" if look.unjudged else text
+
+
+def describe_unjudged(look: FirstLook) -> str:
+    """Return a list of the probes without a write that have no verdict, with the reasons."""
+    return ", ".join(f"{number} x {printable(what, 200)}" for what, number in look.unjudged.items())
 
 
 def _cause(stall: Stall, faults: Sequence[InjectedFault]) -> str:

@@ -203,16 +203,19 @@ class FirstLooker:
                 goal, what = scan.lock.start_ts - 1, f"the lock of transaction {scan.lock.start_ts}"
         if safe.ts >= goal:
             return [self._judged(Attempt(*subject, leader), 0)]
-        if excuse := self._why_not_promised(safe, is_follower=store != leader):
+        if excuse := self._why_not_promised(safe, is_follower=store != leader, has_lock=goal != self._present):
             return [Attempt(*subject, leader, excuse)]
         behind = f"{safe.ts}, {((goal - safe.ts) >> LOGICAL_BITS) / 1000:.1f} s" if safe.ts else "0, and so"
         error = f"it is {behind} behind {what}{', and the replica has paused it' if safe.is_paused else ''}"
         return [self._judged(_attempt(subject, route, leader, error, goal), self._timers.safe_ts_ms)]
 
-    def _why_not_promised(self, safe: SafeTs, *, is_follower: bool) -> str:
+    def _why_not_promised(self, safe: SafeTs, *, is_follower: bool, has_lock: bool) -> str:
         # A leader ends its round as soon as a majority has answered, so it promises no single follower a message.
         if is_follower and safe.silent_ms > self._timers.safe_ts_round_ms:
             return "the leader has sent the follower none"
+        # Behind a lock, a leader repeats its timestamp with the old index. After a merge, followers discard that.
+        if is_follower and has_lock:
+            return "a lock keeps the leader from renewing it"
         # A store drops the timestamps of all its regions for as long as their locks exceed that quota.
         return "resolved-ts.memory-quota may stop it" if self._timers.limits_resolver else ""
 

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.invariants import MEASURED
+from quorumquake.checkers.progress.checker import UNJUDGED
 from quorumquake.cluster.api.probes import Answer, MetLock, SafeTs
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.probes import SimProbes
@@ -104,6 +105,7 @@ def test_a_deadline_that_exceeds_the_run_is_not_judged(bench, bug):
     progress = bench.progress(time_limit="5s")
     assert progress.valid is True
     assert "exceeds the run" in progress.details[MEASURED]
+    assert "exceeds the run" in progress.details[UNJUDGED]
 
 
 @pytest.mark.parametrize(("hibernates", "valid"), [(True, True), (False, False)])
@@ -115,22 +117,26 @@ def test_a_hibernating_region_has_until_its_checks_for_a_stale_state(bench, hibe
 
 @pytest.mark.parametrize(("lock_ts", "valid"), [(6, True), (7, False)])
 def test_a_safe_timestamp_must_reach_the_oldest_lock(bench, lock_ts, valid):
-    bench.plant("safe_ts", lambda _: SafeTs(5))
+    bench.plant("safe_ts", lambda _: SafeTs(5), always)
     bench.plant("oldest_lock", lambda _: Answer("locked", "", lock=MetLock(lock_ts, b"")), always)
     progress = bench.progress()
     assert progress.valid is valid
     assert "not judged" not in progress.details[MEASURED]
 
 
-def test_only_a_follower_is_excused_if_no_leader_has_sent_it_a_safe_timestamp(bench):
+@pytest.mark.parametrize(
+    ("silent_ms", "lock", "reason"), [(10**9, None, "sent the follower none"), (0, MetLock(9, b""), "a lock keeps")]
+)
+def test_only_a_follower_is_excused_if_its_leader_sends_nothing_new(bench, silent_ms, lock, reason):
+    bench.plant("oldest_lock", lambda _: Answer("served", lock=lock), always)
     leaders = set()
     bench.plant("routes", lambda routes: leaders.update((each.id, each.leader) for each in routes) or routes, always)
-    silent = SafeTs(0, silent_ms=10**9)
+    silent = SafeTs(0, silent_ms)
     bench.plant("safe_ts", lambda _: silent, lambda route, store: route.id != 1 and (route.id, store) not in leaders)
     bench.plant("safe_ts", lambda _: silent, lambda route, _: route.id == 1)
     progress = bench.progress()
     assert [each.about.regions for each in progress.anomalies] == [(1,)]
-    assert "has sent the follower none" in progress.details[MEASURED]
+    assert reason in progress.details[MEASURED]
 
 
 @pytest.mark.parametrize("change", [{"resolved_ms": 0}, {"limits_resolver": True}])
