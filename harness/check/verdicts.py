@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -18,11 +18,16 @@ from quorumquake.harness.config.command_options import HistoryOptions
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.op import SET_UP
-from quorumquake.harness.core.verdict import Results, Verdict, exit_code
+from quorumquake.harness.core.verdict import Results, Validity, Verdict, exit_code
 from quorumquake.harness.history.epoch_folder import COMMON, is_of_long_run
 from quorumquake.harness.history.history import History
 
 _SEARCH_SHARE: Final = 0.9  # of the time limit; the rest is for explaining the anomalies
+_UNSEEN_READS: Final = frozenset(
+    ("wrong-rows", "wrong-index", "wrong-sum", "stale-cache", "damaged-answer", "wrong-scan", "returned-key",
+     "skipped-key", "lost-key", "lost-value", "damaged-value", "old-data-changed", "cold-key-changed",
+     "changed-snapshot")
+)  # fmt: skip
 
 Report = Callable[[Results], None]
 
@@ -100,7 +105,13 @@ def _run_once(
 
 
 def merged(about: Results, verdicts: list[Verdict], history: History, *, sha256: bool = True) -> Results:
-    """Return a copy of the results ``about`` with the checkers' verdicts, the overall verdict and the exit code."""
+    """Return a copy of the results ``about`` with the checkers' verdicts, the overall verdict and the exit code.
+
+    After a wrong read that no checker of a model sees, no model holds, also if the user has accepted that anomaly.
+    """
+    found = [*(name for each in verdicts for name in each.counts), *(each.name for each in about.accepted())]
+    if _UNSEEN_READS.intersection(found):
+        verdicts = [msgspec.structs.replace(each, models=only_refuted(each.models)) for each in verdicts]
     valid = merge(verdicts)
     reading = about.reading
     if reading is not None:
@@ -117,6 +128,11 @@ def merged(about: Results, verdicts: list[Verdict], history: History, *, sha256:
         history_sha256=history.sha256() if sha256 else "",
         took_s=sum(verdict.took_s for verdict in verdicts),
     )
+
+
+def only_refuted(models: Mapping[str, Validity]) -> dict[str, Validity]:
+    """Return the answers for these models, with unknown for each that holds."""
+    return {model: valid if valid is False else "unknown" for model, valid in models.items()}
 
 
 def _numbered(verdict: Verdict, history: History) -> Verdict:

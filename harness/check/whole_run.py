@@ -15,7 +15,7 @@ from quorumquake.checkers.store.old_data import NAME, LastState, OldEpoch
 from quorumquake.harness.check.merge import ONCE_IS_ENOUGH, Merger
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import Checked, check_epoch, history_of, load_common, read_state
-from quorumquake.harness.check.verdicts import Report, ignore
+from quorumquake.harness.check.verdicts import Report, ignore, only_refuted
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker
@@ -153,7 +153,7 @@ class _Total:
         self._merger.add(whole, None)
         results = self._merger.results(is_final=True)
         if old_data.counts or self.problems:  # what holds in each epoch that was checked need not hold in the run
-            results.models = {name: valid if valid is False else "unknown" for name, valid in results.models.items()}
+            results.models = only_refuted(results.models)
         results.history_sha256 = joint_sha256(Source.open(common_history(self._folder)).sha256(), self._digests)
         return results
 

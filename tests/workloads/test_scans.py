@@ -10,6 +10,8 @@ from quorumquake.cluster.sim.bugs.bug import Bug, planted
 from quorumquake.cluster.sim.client import SimTxn
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
+from quorumquake.harness.check.verdicts import merged
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.run.stored import check_of
 
@@ -49,3 +51,12 @@ def test_keys_stay_deleted_until_a_deep_run_collects_them(judged):
     with planted([bug]):
         results, _ = judged(workload="scans", deep=True, nemesis="none", time_limit=25, rate=20, seed=1)
     assert "returned-key" in results.counts()
+
+
+def test_after_a_wrong_scan_no_model_is_said_to_hold():
+    spec = read_scenario(Path(__file__).parents[1] / "scenarios" / "reverse-scan-skips.toml", {}).spec
+    results, history = simulate_and_judge(spec)
+    of_model = Verdict("other", valid=True, models={"snapshot-isolation": True, "serializable": False})
+    assert merged(results, [of_model], history).models == of_model.models
+    models = merged(results, [*results.verdicts, of_model], history).models
+    assert (models["snapshot-isolation"], models["serializable"]) == ("unknown", False)

@@ -87,13 +87,6 @@ class TableReads(Feature):
         names = node_names((stored or {}).get("description"), case.history)
         return [*checkers, TableChecker(cast("Table", case.workload).set_up(), names)]
 
-    def amend(self, results: Results, case: CheckCase) -> Results:
-        """After a wrong select, claim no model: the checkers that decide them do not see the selects."""
-        if any(each.checker == TABLE and each.counts for each in results.verdicts):
-            for each in results.verdicts:
-                each.models = {model: valid if valid is False else "unknown" for model, valid in each.models.items()}
-        return results
-
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
         return table_sections(results)
