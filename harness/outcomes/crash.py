@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from quorumquake.checkers.requests.judge import OF_OTHER
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.known import quoted_line
 from quorumquake.harness.core.panics import panic_signature
@@ -21,6 +22,11 @@ class Crash(NamedTuple):
         """Return the crash with a sentence on the server's exit, followed by the cause from its log."""
         facts = Facts.of_crash(ended.node, " ".join(ended.evidence))
         return Crash(" ".join(filter(None, (f"{ended.describe()}.", facts.message))), facts)
+
+    @property
+    def is_of_base(self) -> bool:
+        """Whether the server belongs to the build of ``--against``."""
+        return self.facts.node.endswith(OF_OTHER)
 
     @property
     def signature(self) -> str:

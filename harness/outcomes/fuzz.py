@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.checkers.anomalies import failing_option
-from quorumquake.checkers.requests.judge import CHANGE
+from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.checkers.shipped.programs import resembled_crash
 from quorumquake.checkers.store.programs import CRASH
 from quorumquake.harness.core.errors import ExitCode
@@ -59,6 +59,7 @@ class FuzzResult(msgspec.Struct):
         unstable: how many programs were dropped, because a build answered them differently when they ran again.
         diverged: how many programs were compared only in part, because a difference led to different requests.
         not_compared: the call and the field of each difference that was ignored, because one build may lack the field.
+        excuses_base: whether an anomaly that only the other build has is merely reported.
     """
 
     cluster: str
@@ -101,6 +102,7 @@ class FuzzResult(msgspec.Struct):
     not_compared: list[str] = []
     crash_facts: list[Facts] = []
     has_facts: bool = True
+    excuses_base: bool = False
 
     def __post_init__(self) -> None:
         if self.client_anomalies not in _OF_LIBRARY:
@@ -134,18 +136,23 @@ class FuzzResult(msgspec.Struct):
         self.crashes, self.crash_facts = [each.sentence for each in merged], [each.facts for each in merged]
 
     def loose_crashes(self) -> list[Crash]:
-        """Return the first crash with each different panic that no program explains."""
-        explained = {each.listed_as().signature for each in self.findings if each.anomaly == CRASH}
+        """Return a crash with each different panic that no program explains; the tested build's, if it has one."""
+        programs = [each for each in self.findings if each.anomaly == CRASH]
         first: dict[str, Crash] = {}
-        for crash in self.all_crashes():
+        for crash in sorted(self.all_crashes(), key=lambda each: each.is_of_base):
             first.setdefault(crash.signature, crash)
-        return [crash for signature, crash in first.items() if signature not in explained]
+
+        def is_explained(crash: Crash) -> bool:
+            alike = [each for each in programs if each.listed_as().signature == crash.signature]
+            return any(crash.is_of_base or not each.is_of_base for each in alike)
+
+        return [crash for crash in first.values() if not is_explained(crash)]
 
     def listed(self) -> list[ListedFinding]:
         """Return each finding once, also the crashes without a program."""
         found = [
             ListedFinding(
-                each.listed_as(self.cluster_options),
+                _apart(each.listed_as(self.cluster_options)),
                 ExitCode(each.exit_code),
                 f"in {count(each.programs, 'program')}",
                 self.repeat_command(each),
@@ -156,10 +163,11 @@ class FuzzResult(msgspec.Struct):
         ]
         for crash in self.loose_crashes():
             is_accepted = crash.sentence in self.accepted_crashes
-            code = ExitCode.VALID if is_accepted else ExitCode.ANOMALY
+            is_reported = self.excuses_base and crash.is_of_base and not is_accepted
+            code = ExitCode.VALID if is_accepted or is_reported else ExitCode.ANOMALY
             recognised = resembled_crash(crash.facts.message, self.versions)
-            finding = Finding(CRASH, crash.signature, crash.sentence, recognised=recognised)
-            found.append(ListedFinding(finding, code, "no program", "", self.folder, is_accepted))
+            finding = Finding(CRASH, crash.signature, crash.sentence, recognised=recognised, only_reported=is_reported)
+            found.append(ListedFinding(_apart(finding), code, "no program", "", self.folder, is_accepted))
         return found
 
     def _accept(self, entries: Sequence[KnownAnomaly], *, only_new: bool) -> None:
@@ -206,11 +214,13 @@ class FuzzResult(msgspec.Struct):
         for each in self.findings:
             code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
             is_reported = advisory.get(failing_option(each.anomaly), "fail") != "fail"
+            is_reported |= self.excuses_base and each.is_of_base
             each.exit_code = ExitCode.VALID if each.known or is_reported else code
         new = [each for each in self.findings if not each.known]
         anomalies = sum(each.exit_code == ExitCode.ANOMALY and each.anomaly != CHANGE for each in new)
         changes = count(changed, "change") if (changed := sum(each.anomaly == CHANGE for each in new)) else ""
-        has_new_crash = any(each.finding.name == CRASH and not each.is_accepted for each in self.listed())
+        has_new_crash = any(each.finding.name == CRASH and each.code for each in self.listed())
+        of_base = any(each.finding.only_reported and not failing_option(each.finding.name) for each in self.listed())
         is_cut_short = self.crashes and not is_continued_after_crash
         ends = (  # the worst first
             (has_new_crash, ExitCode.ANOMALY, "Anomaly found: a server crashed"),
@@ -227,7 +237,15 @@ class FuzzResult(msgspec.Struct):
             (2 * self.steps.get(SUBSCRIBE, 0) < self.subscriptions, ExitCode.UNKNOWN, "Unknown: the feed stood still"),
             (self.faults and not any(self.faults.values()), ExitCode.UNKNOWN, "Unknown: no fault was verified"),
             (changes, ExitCode.VALID, f"Valid, with {changes} since {self.against}"),
+            (of_base, ExitCode.VALID, f"Valid, but {OTHER_BUILD} has an anomaly"),
             (any(each.is_only_reported for each in new), ExitCode.VALID, "Valid, but TiKV broke a rule"),
             (True, ExitCode.VALID, "Valid: no anomaly found" + (" but the accepted ones" if self.findings else "")),
         )
         self.exit_code, self.headline = next((int(code), words) for holds, code, words in ends if holds)
+
+
+def _apart(finding: Finding) -> Finding:
+    """Mark the signature of a crash that is only reported, so that no search groups it with the tested build's."""
+    if finding.name != CRASH or not finding.only_reported:
+        return finding
+    return msgspec.structs.replace(finding, signature=f"in {OTHER_BUILD}: {finding.signature}")

@@ -56,7 +56,7 @@ class FuzzFinding(msgspec.Struct):
         blamed = "client-go" if self.violation.by_library else "TiKV"
         if self.anomaly == STUCK and not self.trace.program.requests:
             blamed = "TiKV or client-go"
-        elif self.violation.about == OTHER_BUILD:
+        elif self.is_of_base:
             blamed = "TiKV of --against"
         if self.partly_shrunk:
             blamed += ", partly shrunk"
@@ -105,5 +105,10 @@ class FuzzFinding(msgspec.Struct):
 
     @property
     def is_only_reported(self) -> bool:
-        """Whether the finding is a broken rule or a change that neither counts for the verdict nor is accepted."""
-        return bool(failing_option(self.anomaly)) and not self.exit_code and not self.known
+        """Whether the finding neither counts for the verdict nor is accepted, nor is a mistake of client-go."""
+        return (bool(failing_option(self.anomaly)) or self.is_of_base) and not self.exit_code and not self.known
+
+    @property
+    def is_of_base(self) -> bool:
+        """Whether only the build of ``--against`` has it."""
+        return self.violation.about == OTHER_BUILD

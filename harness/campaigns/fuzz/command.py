@@ -65,11 +65,12 @@ def run_fuzz(
     *,
     is_round: bool = False,
     deadline: float = math.inf,
+    saved_s: float = 0.0,
 ) -> FuzzResult:
     """Repeat the program in ``file``, or search without a file, with the ``typed`` options; write the result's folder.
 
     ``accepted`` stands in for the entries of ``--known`` on a machine that lacks the file. A round of ``explore``
-    spends less time on shrinking. ``deadline`` is the end of its search on the monotonic clock; see ``ShrinkPolicy``.
+    only reports an anomaly of ``--against``. ``ShrinkPolicy`` explains its ``deadline`` and ``saved_s``.
 
     Raises:
         UsageError: the cluster is no real TiKV, or the file is no finding, or has a call that the cluster lacks.
@@ -89,7 +90,9 @@ def run_fuzz(
             say(f"{file}: {note}")
         tally = tally or _new_tally(spec, options, typed)
         known = read_known(Path(spec.known)) if spec.known else accepted
-        policy = ShrinkPolicy(known, spec.only_new, tally.result.client_anomalies == "ignore", is_round, deadline)
+        ignores_library = tally.result.client_anomalies == "ignore"
+        policy = ShrinkPolicy(known, spec.only_new, ignores_library, is_round, deadline, saved_s)
+        tally.result.excuses_base |= is_round
         session = (RequestSession if options.requests else FuzzSession)(spec, options, tally, policy)
         if not folder:
             folder = RunFolder.create(Path(spec.out), "fuzz", f"seed{spec.seed}").path

@@ -34,7 +34,7 @@ def find_culprit(
     must_stop: Callable[[], bool],
     *,
     shrinks: bool = True,
-    deadline: float = math.inf,
+    shrink_s: float = math.inf,
 ) -> FuzzFinding | None:
     """Return a finding with the smallest program that brings a server down; None if no suspect does.
 
@@ -45,13 +45,13 @@ def find_culprit(
         breakdown_of: runs one program alone on healthy servers, and returns the breakdown if it is the sought one.
         must_stop: whether to return at once with the smallest program so far.
         shrinks: whether to look for a smaller program than the suspect.
-        deadline: when shrinking must end, on the monotonic clock. The suspects are still tried, and a hang repeated.
+        shrink_s: the time for shrinking. It does not limit the trials of the suspects, nor the repetitions of a hang.
     """
     until = time.monotonic() + SHRINK_S
     caused: dict[Program, Breakdown] = {}
 
     def is_over() -> bool:
-        return must_stop() or time.monotonic() > until
+        return must_stop() or time.monotonic() >= until
 
     @functools.cache
     def fails(program: Program) -> bool:
@@ -63,12 +63,13 @@ def find_culprit(
     if program is None:
         return None
     breakdown = caused[program]
+    deadline = time.monotonic() + shrink_s
     until = min(until, deadline)
     if shrinks:
         guesses = shortcuts(breakdown.trace) if breakdown.trace else ()
         program = shrink(next(filter(fails, guesses), program), fails)[-1]
     is_cut = is_over()
-    repetitions = 0 if breakdown.crash and time.monotonic() > deadline else REPETITIONS
+    repetitions = 0 if breakdown.crash and time.monotonic() >= deadline else REPETITIONS
     again = [bool(breakdown_of(program)) for _ in range(repetitions) if not must_stop()]
     if not breakdown.crash and sum(again) < REPETITIONS:
         return None
@@ -118,7 +119,7 @@ class CrashTrials:
         must_stop: Callable[[], bool],
         *,
         shrinks: bool,
-        deadline: float,
+        shrink_s: float,
     ) -> FuzzFinding | None:
         """Return what ``find_culprit`` finds on new clusters, and remove the last of them."""
         loop, effect = asyncio.get_running_loop(), "crashes a server" if self._sought.crash else "makes a store hang"
@@ -133,7 +134,7 @@ class CrashTrials:
 
         try:
             return await asyncio.to_thread(
-                find_culprit, suspects, breakdown_of, is_stopped, shrinks=shrinks, deadline=deadline
+                find_culprit, suspects, breakdown_of, is_stopped, shrinks=shrinks, shrink_s=shrink_s
             )
         finally:
             await self.close()

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from quorumquake.checkers.requests.judge import CHANGE
 from quorumquake.checkers.store.programs import CRASH, STUCK
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.crash import Crash, as_in_a_run
 from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 
-ROUND_OVERTIME: Final = 0.5  # of a round's time limit, for shrinking what its last programs have found
+SHRINK_SHARE: Final = 0.25  # of the time of a search
 
 
 @dataclass(frozen=True)
@@ -26,6 +28,7 @@ class ShrinkPolicy:
         ignores_library: whether the verdict ignores the wrong answers of client-go.
         is_round: whether the programs are a round of ``explore``, whose other rounds wait.
         deadline: when that search must end, on the monotonic clock.
+        saved_s: the time for shrinking that this search has not used yet, if that is more than the round's own.
     """
 
     known: Sequence[KnownAnomaly] = ()
@@ -33,6 +36,7 @@ class ShrinkPolicy:
     ignores_library: bool = False
     is_round: bool = False
     deadline: float = math.inf
+    saved_s: float = 0.0
 
     def excuses(self, failure: FuzzFinding) -> bool:
         """Return whether the verdict ignores or accepts a failure, whatever its program would shrink to."""
@@ -50,18 +54,25 @@ class ShrinkPolicy:
         """Return whether an entry of ``--known`` accepts a crash by its panic, so that no program is sought."""
         return any(each.describes(CRASH, as_in_a_run(Crash.of(crash).sentence)) for each in self._in_force())
 
-    def may_hurry(self, failure: FuzzFinding) -> bool:
-        """Return whether a round may skip shrinking to save time: only if no shorter program could be accepted."""
+    def may_wait(self, failure: FuzzFinding) -> bool:
+        """Return whether shrinking may wait, and be cut short: only if no shorter program could be accepted."""
         may_be_proved = self.only_new and failure.recognised is not None
         may_be_listed = any(each.anomaly in (*failure.names, failure.violation.rule) for each in self._in_force())
-        return self.is_round and not may_be_proved and not may_be_listed
+        return failure.anomaly == CHANGE or not (may_be_proved or may_be_listed)  # no step is in a change's signature
 
-    def deadline_for_breakdowns(self) -> float:
-        """Return when the shrinking of a crash or a hang must end.
+    def spares_known(self, failure: FuzzFinding) -> bool:
+        """Return whether the failure of a known bug stays as it is, so that other rounds get the time."""
+        return self.is_round and self.may_wait(failure)
 
-        There is no deadline if an entry of ``--known`` names such an anomaly, because it may match the shorter program.
+    def time_for_breakdown(self, left_s: float, *, resembles_known: bool) -> float:
+        """Return how long a crash or a hang may be shrunk, if the search has ``left_s`` for shrinking.
+
+        There is no limit if the verdict may accept the shorter program.
         """
-        return math.inf if any(each.anomaly in (CRASH, STUCK) for each in self._in_force()) else self.deadline
+        may_be_listed = any(each.anomaly in (CRASH, STUCK) for each in self._in_force())
+        if may_be_listed or (self.only_new and resembles_known):
+            return math.inf
+        return min(left_s, self.deadline - time.monotonic())
 
     def _in_force(self) -> list[KnownAnomaly]:
         return [each for each in self.known if not each.expired]

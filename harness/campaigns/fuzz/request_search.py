@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import math
-import time
 from collections.abc import Sequence
 from typing import Final
 
@@ -13,6 +11,7 @@ from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
 from quorumquake.harness.campaigns.fuzz.requests.ahead import DrawsAhead, Order
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.campaigns.fuzz.tally import Form
+from quorumquake.harness.campaigns.fuzz.triage import REPETITIONS
 from quorumquake.harness.core.request_steps import ALONE, EVENTS
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
@@ -32,6 +31,7 @@ class RequestSearch(FuzzSearch):
     With ``ahead``, another process draws the next batch meanwhile. That does not change the programs.
     """
 
+    most_waiting = 10  # their traces are long
     ahead: DrawsAhead | None = None
 
     def _draw_programs(self, size: int) -> list[Program]:
@@ -95,19 +95,45 @@ class RequestSearch(FuzzSearch):
         from an earlier one; shrinking reveals that, because it then cannot remove the earlier one.
         """
         failure = self._finding(trace, violation)
-        if not is_first and (self._follows(violation) or time.monotonic() > self._end):
+        if not is_first and self._follows(violation):
             return True
         if earlier := self._finding_for(trace, violation):
             earlier.programs += 1
             return True
-        if violation.rule == CHANGE:
+        if not is_first and not self._may_shrink():
+            if failure.listed_as().key not in self._waiting:
+                self._let_wait(failure)
+            return True
+        if violation.rule == CHANGE and trace.program not in self._confirmed:
             again = self.run([trace.program] * _CONFIRMATIONS)
             if not all(each and _agree(trace, each) for each in again):
                 self.tally.result.unstable += not self.must_stop()
                 return False
         if not self._spare(failure):
-            self._shrink(trace, violation, self._hurry_s if self.policy.may_hurry(failure) else math.inf)
+            self._shrink(trace, violation)
         return True
+
+    def _examine_again(self, trace: Trace, violation: Violation) -> None:
+        self._examine(trace, violation, is_first=_is_first(trace, violation))
+
+    def _is_confirmed(self, trace: Trace, violation: Violation) -> bool:
+        """Return whether a failure is a finding as it stands. A change must show in each repetition."""
+        if violation.rule != CHANGE:
+            return super()._is_confirmed(trace, violation)
+        again, times = self._failures(trace.program, violation, REPETITIONS)
+        return len(again) == times
+
+    def _postpone(self, trace: Trace, violation: Violation) -> None:
+        if _is_first(trace, violation):
+            super()._postpone(trace, violation)
+        else:  # only shrinking shows whether it merely follows from the first difference
+            self._let_wait(self._finding(trace, violation))
+
+    def _drop(self, trace: Trace, violation: Violation) -> None:
+        if violation.rule == CHANGE:
+            self.tally.result.unstable += 1
+        else:
+            super()._drop(trace, violation)
 
     def _follows(self, violation: Violation) -> bool:
         shrunk = self._shrunk()
@@ -157,6 +183,11 @@ class RequestSearch(FuzzSearch):
             return super()._is_failing(program, like, is_reliable=False)
         first, _ = self._failures(program, like, 1)
         return first[0] if first and self._failures(program, like, 1)[0] else None
+
+
+def _is_first(trace: Trace, violation: Violation) -> bool:
+    """Return whether a violation is a broken promise, or the first difference between the builds."""
+    return violation.rule != CHANGE or violations_in(trace)[0].likeness == violation.likeness
 
 
 def _arranged(programs: Sequence[Program]) -> list[Program]:

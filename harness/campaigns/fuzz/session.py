@@ -5,10 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
-import itertools
 import math
 import secrets
-import shutil
 import statistics
 import tempfile
 import time
@@ -21,7 +19,7 @@ from typing import ClassVar
 import msgspec
 from hypothesis.configuration import set_hypothesis_home_dir
 
-from quorumquake.checkers.shipped.programs import recognise_program
+from quorumquake.checkers.shipped.programs import recognise_program, resembled_crash
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.tikv.access import Access
@@ -33,10 +31,11 @@ from quorumquake.harness.campaigns.fuzz.calls import left_out
 from quorumquake.harness.campaigns.fuzz.calm import confirm_lost_locks
 from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials, breakdown_finding
 from quorumquake.harness.campaigns.fuzz.faults import ProgramFaults
+from quorumquake.harness.campaigns.fuzz.finding_folders import FindingFolders
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.campaigns.fuzz.servers import record_settings, resolve_left_locks, versions_of
-from quorumquake.harness.campaigns.fuzz.tally import TRACES, FuzzTally, unused_folder, write_finding, write_result
+from quorumquake.harness.campaigns.fuzz.tally import TRACES, FuzzTally, unused_folder, write_result
 from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
@@ -107,15 +106,14 @@ class FuzzSession:
         """Repeat ``program``, or search if there is none. Return the result, and write it into ``folder``."""
         self._folder = folder
         self._result.locate(folder)
-        unshrunk = {each.folder for each in self._result.findings if not each.is_shrunk}
+        self._folders = FindingFolders(folder, self._result, own_cluster=self._is_ours, keyspace=self._access.keyspace)
         self.cluster.run(self._carry_out(program))
         self._update_tally()
         if program is None:
             self._save()
         result = self._concluded()
         write_result(folder, result)
-        for replaced in unshrunk - {each.folder for each in result.findings}:
-            shutil.rmtree(replaced, ignore_errors=True)
+        self._folders.remove_replaced()
         return result
 
     def _new_cluster(self, lanes: int = 1) -> WatchedCluster:
@@ -133,7 +131,7 @@ class FuzzSession:
         with self._stop.on_signals():
             if breakdowns and program and breakdowns[0].crash:
                 await self._add_breakdown(breakdown_finding(program, breakdowns[0], 1, 1))
-            elif self._spec.docker is not None and not all(map(self._is_explained, breakdowns)):
+            elif self._spec.docker and (self._search.resumed or not all(map(self._is_explained, breakdowns))):
                 await self._seek_program(breakdowns[0], shrinks=program is None)
 
     def _is_explained(self, breakdown: Breakdown) -> bool:
@@ -234,12 +232,14 @@ class FuzzSession:
     async def _seek_program(self, breakdown: Breakdown, *, shrinks: bool) -> None:
         """Add a finding with the program that causes a breakdown, or else a warning."""
         say(f"{breakdown.describe()}; looking for the program on new clusters")
-        found_s = round(time.monotonic() - self._search.began, 1)
+        found_s = round(self._search.age_s, 1)
         trials, suspects, what = self._trials(breakdown), self._watched.suspects, "crash" if breakdown.crash else "hang"
-        deadline = self._policy.deadline_for_breakdowns()
-        if finding := await trials.seek(
-            suspects, self._say_progress, lambda: self._stop.requested, shrinks=shrinks, deadline=deadline
-        ):
+        shrink_s = self._time_to_shrink(breakdown)
+        finding = await trials.seek(
+            suspects, self._say_progress, lambda: self._stop.requested, shrinks=shrinks, shrink_s=shrink_s
+        )
+        self._search.shrink_left_s = max(0.0, self._search.shrink_left_s - (self._search.age_s - found_s))
+        if finding:
             finding.found_s = found_s
             await self._add_breakdown(finding)
         if trials.failure:
@@ -247,9 +247,15 @@ class FuzzSession:
         elif not finding and not self._stop.requested:
             self._result.warnings.append(f"none of the latest programs caused the {what} again when it ran alone")
 
+    def _time_to_shrink(self, breakdown: Breakdown) -> float:
+        if not (self.goes_on_after_crash or self._policy.is_round):  # the crash has ended the search
+            return math.inf
+        crash = breakdown.crash and resembled_crash(Crash.of(breakdown.crash).facts.message, self._result.versions)
+        return self._policy.time_for_breakdown(self._search.shrink_left_s, resembles_known=bool(crash))
+
     async def _add_breakdown(self, finding: FuzzFinding) -> None:
         finding.recognised = self._recognise(finding.trace, finding.violation)
-        self._search.add(finding)
+        self._search.add_breakdown(finding)
 
     def _recognise(self, trace: Trace, violation: Violation) -> Recognition | None:
         return recognise_program(trace.program, trace.outcomes, violation, self._result.versions, self._result.client)
@@ -257,15 +263,12 @@ class FuzzSession:
     def _keep(self, finding: FuzzFinding) -> None:
         """Write the files of a finding at once: the search may go on for hours."""
         say(f"found: {ListedFinding(finding.listed_as(), ExitCode.ANOMALY, '').sentence}")
-        taken = {each.folder for each in self._result.findings}
-        paths = (self._folder / f"finding-{number}" for number in itertools.count(1))
-        finding.folder = str(next(path for path in paths if str(path) not in taken))
-        write_finding(finding, own_cluster=self._is_ours, keyspace=self._access.keyspace)
+        self._folders.write(finding)
 
     def _update_tally(self) -> None:
         """Add what the cluster and the interpreters have counted to the counts of earlier sessions."""
         result, earlier = self._result, self._earlier
-        result.took_s = round(time.monotonic() - self._search.began, 1)
+        result.took_s = round(self._search.age_s, 1)
         result.median_s = round(statistics.median(self._tally.seconds or [0]), 3)
         result.errors = dict(Counter(earlier.errors) + self._interpreters.errors)
         result.crashes, result.crash_facts = earlier.crashes, earlier.crash_facts

@@ -35,6 +35,7 @@ class ProgramTrial(Trial):
         will_move: whether the trial is a round of ``explore``, which moves the folder. The files then name each other
             by relative paths, and the trial keeps near its time limit.
         left_s: the time until that search must end.
+        saved_s: the time that it has left for shrinking.
     """
 
     file: Path | None
@@ -42,12 +43,15 @@ class ProgramTrial(Trial):
     accepted: Sequence[KnownAnomaly] = ()
     will_move: bool = False
     left_s: float = math.inf
+    saved_s: float = 0.0
 
     def carry_out(self) -> RunOutcome:
         """Start the cluster, run the programs, and write their folder."""
         deadline = time.monotonic() + self.left_s
         try:
-            result = run_fuzz(self.file, self.options, self.accepted, is_round=self.will_move, deadline=deadline)
+            result = run_fuzz(
+                self.file, self.options, self.accepted, is_round=self.will_move, deadline=deadline, saved_s=self.saved_s
+            )
         except MissingCallError as error:  # the user did not choose the program
             raise EnvironmentFailure(str(error)) from None
         outcome = outcome_of_programs(result)

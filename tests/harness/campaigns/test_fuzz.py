@@ -12,9 +12,11 @@ from msgspec.structs import replace
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.harness.campaigns.fuzz.calls import left_out
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges, with_subscriptions
-from quorumquake.harness.campaigns.fuzz.search import REPETITIONS, SHRINK_S, FuzzSearch
+from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
+from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
+from quorumquake.harness.campaigns.fuzz.triage import REPETITIONS, SHRINK_S
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -107,6 +109,9 @@ def test_shrinking_takes_a_key_that_exists_instead_of_one_that_a_transaction_cre
     assert shrink(program_of("1 put d; 1 commit; 0 get d"), fails)[-1] == program_of("0 get c")
 
 
+PATIENT = ShrinkPolicy(saved_s=3600)
+
+
 def new_tally(left_out=()):
     result = FuzzResult("docker", 1, "", "unknown", [], left_out=dict.fromkeys(left_out, ""))
     return FuzzTally(1, None, {}, result=result)
@@ -116,13 +121,12 @@ def search_with(wrong_value, batches):
     def run(programs):
         return [carry_out(program, wrong_value) for program in programs]
 
-    said = []
+    def say(line):
+        search.began -= (" s: " in line) * 3600 / batches
+
     tally = new_tally(["lock", "shared-lock", "fair-lock", "lock-if-exists"])
-
-    def must_stop():
-        return sum(" s: " in line for line in said) == batches
-
-    FuzzSearch(run, must_stop, said.append, lambda _: None, tally).explore(3600)
+    search = FuzzSearch(run, lambda: False, say, lambda _: None, tally)
+    search.explore(3600)
     return tally.result
 
 
@@ -161,7 +165,7 @@ def test_a_search_that_must_stop_keeps_its_failures_for_the_next_one_to_shrink(m
 
     tally = msgspec.json.decode(msgspec.json.encode(tally), type=FuzzTally)
     programs.clear()
-    FuzzSearch(run, lambda: False, print, lambda _: None, tally).explore(0)
+    FuzzSearch(run, lambda: False, print, lambda _: None, tally, policy=PATIENT).explore(0)
     (finding,) = tally.result.findings
     assert (finding.signature, finding.programs) == ("uncommitted-read in get by TiKV [get put]", 3)
     assert (tally.drawn, tally.result.drawn, tally.unshrunk) == (2, 3, [])
@@ -180,7 +184,7 @@ def test_a_known_bug_takes_no_failure_whose_record_does_not_prove_it(monkeypatch
         return known if trace.program.steps[-1].keys == "c" else None
 
     tally = new_tally()
-    FuzzSearch(run, lambda: False, print, lambda _: None, tally, recognise).explore(0)
+    FuzzSearch(run, lambda: False, print, lambda _: None, tally, recognise, policy=PATIENT).explore(0)
     result = tally.result
     result.conclude((), client_ended=False, only_new=True)
     assert [(each.match, each.programs, each.exit_code) for each in result.findings] == [("on-c", 2, 0), ("", 1, 1)]
@@ -196,8 +200,11 @@ def test_shrinking_that_runs_out_of_time_says_so_in_the_signature():
         return [carry_out(each, lambda step, _: step.call == "get") for each in programs]
 
     kept = []
-    search = FuzzSearch(run, lambda: bool(kept), print, kept.append, new_tally())
-    search.explore(10)
+    search = FuzzSearch(
+        run, lambda: any(each.is_shrunk for each in kept), print, kept.append, new_tally(), policy=PATIENT
+    )
+    search.explore(0)
+    kept[:] = [each for each in kept if each.is_shrunk]
     assert (kept[0].shown, len(kept[0].trace.program.steps) > 1) == (REPETITIONS, True)
     assert kept[0].signature.startswith("uncommitted-read in get by TiKV, partly shrunk [")
 

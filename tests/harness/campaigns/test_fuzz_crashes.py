@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters
 from quorumquake.harness.campaigns import loop
-from quorumquake.harness.campaigns.fuzz import command, crashes, search, session, watched
+from quorumquake.harness.campaigns.fuzz import command, crashes, search, session, triage, watched
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
@@ -132,7 +132,7 @@ def test_a_round_starts_no_program_after_its_limit_and_counts_all_that_began(
         return real() + sum(late_s)
 
     monkeypatch.setattr(Interpreters, "_ask", fail_late_at_second)
-    for module in (search, loop):
+    for module in (triage, loop):
         monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=monotonic))
     monkeypatch.setattr(search, "draw_programs", lambda *_: [PROGRAMS[each] for each in (0, 2, 0, 0)])
     result = command.run_fuzz(None, {"concurrency": 1}, is_round=is_round)

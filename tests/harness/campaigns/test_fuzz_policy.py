@@ -1,10 +1,12 @@
 """A search spends no time on failures that its verdict passes over, and still finds a bug that looks like them."""
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.store.programs import Violation, judge
 from quorumquake.harness.campaigns.fuzz import search as module
+from quorumquake.harness.campaigns.fuzz import triage
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
 from quorumquake.harness.core.errors import ExitCode
@@ -41,19 +43,19 @@ def searched(monkeypatch):
     def search(texts, policy, store=wrong_gets, *, limit_s=3600, trial_s=0, tally=None):
         """Return the tally with its verdict, and how many programs ran besides the drawn ones."""
         monkeypatch.setattr(module, "draw_programs", lambda *_: [program_of(each) for each in texts])
-        ran, said = [], []
+        ran = []
 
         def run(programs):
             ran.extend(programs)
             one.began -= trial_s
             return list(map(store, programs))
 
-        def must_stop():
-            return any(" s: " in line for line in said)
+        def say(line):
+            one.began -= (" s: " in line) * limit_s
 
         of_library = "ignore" if policy.ignores_library else "unknown"
         tally = tally or FuzzTally(1, None, {}, result=FuzzResult("docker", 1, "", of_library, []))
-        one = module.FuzzSearch(run, must_stop, said.append, lambda _: None, tally, recognise, policy=policy)
+        one = module.FuzzSearch(run, lambda: False, say, lambda _: None, tally, recognise, policy=policy)
         one.explore(limit_s)
         tally.result.conclude(policy.known, client_ended=False, only_new=policy.only_new)
         return tally, len(ran) - len(texts)
@@ -128,7 +130,7 @@ def test_an_ignored_mistake_of_the_library_is_not_shrunk_and_hides_none_of_tikv(
         scans = [number for number, step, _ in trace.rows() if step.call == "scan"]
         return Violation("wrong-snapshot", (scans[0],), "", by_library=True) if scans else judge(trace)
 
-    monkeypatch.setattr(module, "judge", blaming_scans)
+    monkeypatch.setattr(triage, "judge", blaming_scans)
     tally, further = searched([text], ShrinkPolicy(ignores_library=True))
     assert (signatures(tally), tally.result.exit_code) == (["client-go [not shrunk]", *found], code)
     assert found or further == 1
@@ -137,12 +139,66 @@ def test_an_ignored_mistake_of_the_library_is_not_shrunk_and_hides_none_of_tikv(
 @pytest.mark.parametrize(
     ("policy", "trial_s", "signature"),
     [
-        (ShrinkPolicy(is_round=True), 6, "TiKV, partly shrunk ["),
+        (ShrinkPolicy(is_round=True, saved_s=900), 6, "TiKV [get]"),
+        (ShrinkPolicy(is_round=True, saved_s=900, deadline=0), 6, "TiKV [not shrunk]"),
         (ShrinkPolicy(is_round=True), 20, "TiKV [not shrunk]"),
         (ShrinkPolicy(is_round=True, only_new=True), 20, "TiKV [get]"),
-        (ShrinkPolicy(), 20, "TiKV [get]"),
+        (ShrinkPolicy(), 20, "TiKV [not shrunk]"),
     ],
 )
-def test_a_round_stops_shrinking_soon_after_its_limit_and_keeps_the_failure(searched, policy, trial_s, signature):
+def test_shrinking_ends_on_time_unless_it_may_change_the_verdict(searched, policy, trial_s, signature):
     tally, _ = searched([ALIKE], policy, limit_s=10, trial_s=trial_s)
     assert (signatures(tally)[0].startswith(signature), tally.result.exit_code) == (True, ExitCode.ANOMALY)
+
+
+class Timed:
+    """A search in which each call of ``run`` takes a second, and each batch has these programs."""
+
+    def __init__(self, monkeypatch, texts, store=wrong_gets):
+        monkeypatch.setattr(module, "draw_programs", lambda *_: self.batch)
+        self.batch, self.store = [program_of(each) for each in texts], store
+        self.tally = FuzzTally(1, None, {}, result=FuzzResult("docker", 1, "", "unknown", []))
+
+    def explore(self, limit_s):
+        """Return a letter for each second: b for a batch, and s for any other run."""
+        seconds = []
+
+        def run(programs):
+            seconds.append("b" if programs is self.batch else "s")
+            search.began -= 1
+            return list(map(self.store, programs))
+
+        search = module.FuzzSearch(run, lambda: False, lambda _: None, lambda _: None, self.tally)
+        search.explore(limit_s)
+        return "".join(seconds)
+
+
+LONG = "; ".join(["1 put a", "2 put b", "3 put c", "4 put d"] * 4 + ["0 get a"])
+
+
+def test_a_search_shrinks_last_for_a_quarter_of_its_time_and_a_continued_one_goes_on(monkeypatch):
+    timed = Timed(monkeypatch, [LONG, "1 put a"])
+    assert timed.explore(19.6) == "b" * 15 + "s" * 5
+    findings = timed.tally.result.findings
+    assert sum(each.programs for each in findings) == 15
+    assert [(each.is_shrunk, len(each.trace.program.steps) < 17) for each in findings] == [(False, True)]
+    timed.tally = msgspec.json.decode(msgspec.json.encode(timed.tally), type=FuzzTally)
+    timed.batch = []
+    assert timed.explore(200).startswith("s")
+    assert (signatures(timed.tally), timed.tally.unshrunk) == (["TiKV [get]"], [])
+
+
+def test_a_search_uses_all_the_time_that_shrinking_leaves(monkeypatch):
+    assert Timed(monkeypatch, ["1 put a"]).explore(19.6) == "b" * 20
+    timed = Timed(monkeypatch, ["0 get a"])
+    seconds = timed.explore(399.6)
+    assert (seconds.index("s"), len(seconds) >= 400, signatures(timed.tally)) == (300, True, ["TiKV [get]"])
+
+
+@pytest.mark.parametrize(("failing_runs", "findings"), [(1, 0), (4, 1)])
+def test_a_stuck_call_is_confirmed_without_time_for_shrinking_and_then_stays(monkeypatch, failing_runs, findings):
+    for limit_s in (0, 1.6):
+        stores = iter([stuck_gets] * failing_runs)
+        timed = Timed(monkeypatch, [ALIKE], lambda program, stores=stores: next(stores, carry_out)(program))
+        timed.explore(limit_s)
+        assert (len(timed.tally.result.findings), timed.tally.stuck_by_chance) == (findings, 1 - findings)

@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.fuzz import search
+from quorumquake.harness.campaigns.fuzz import triage
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import JOURNAL, open_entries
 from tests.support.docker.shell import SUBNET, cleaning, wait_until
@@ -31,7 +31,7 @@ def test_it_splits_regions_and_moves_leaders_and_removes_its_cluster(shell):
 
 
 def no_shrinking():
-    search.SHRINK_S = 0
+    triage.SHRINK_S = 0
 
 
 @cleaning

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.tikv.clients.client_go.build import compile_program, find_go
-from quorumquake.harness.campaigns.fuzz import search
+from quorumquake.harness.campaigns.fuzz import triage
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.steps import INITIAL, Trace
@@ -28,7 +28,7 @@ def traces_in(folder):
 
 
 def no_shrinking():
-    search.SHRINK_S = 0
+    triage.SHRINK_S = 0
 
 
 def repeat(standin, folder, text, pessimistic=()):

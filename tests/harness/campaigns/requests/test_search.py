@@ -15,9 +15,10 @@ from quorumquake.harness.campaigns.fuzz.program_file import read_program
 from quorumquake.harness.campaigns.fuzz.request_search import RequestSearch
 from quorumquake.harness.campaigns.fuzz.requests import ahead
 from quorumquake.harness.campaigns.fuzz.requests.calls import lacking_fields
-from quorumquake.harness.campaigns.fuzz.search import REPETITIONS
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally, write_finding
+from quorumquake.harness.campaigns.fuzz.triage import REPETITIONS
+from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
@@ -66,18 +67,18 @@ class Searcher:
         result = FuzzResult("docker", 1, "", "unknown", [], of_requests=True, against="v1" if against else "")
         self.tally = tally or FuzzTally(1, None, {}, result=result)
         self.said = []
-        self.is_over = lambda: False
-        self.search = RequestSearch(self.run, lambda: self.is_over(), self.said.append, lambda _: None, self.tally)  # noqa: PLW0108
-        self.search.policy = ShrinkPolicy(known)
+        self.search = RequestSearch(self.run, lambda: False, self.said.append, lambda _: None, self.tally)
+        self.search.policy = ShrinkPolicy(known, saved_s=3600)
 
     def run(self, programs):
         traces = (trace_on(self.store, each, self.against) for each in programs)
         return [msgspec.structs.replace(each, lacking=self.lacking) for each in traces]
 
     def explore(self, batches=1, until=lambda: False):
+        """Shrink after each batch."""
         self.said.clear()
-        self.is_over = lambda: sum(" s: " in line for line in self.said) >= batches or until()
-        self.search.explore(3600)
+        for _ in itertools.takewhile(lambda _: not until(), range(batches)):
+            self.search.explore(0)
         return self.result()
 
     def repeat(self, program):
@@ -310,3 +311,44 @@ def test_shrinking_tries_no_program_that_waits_in_vain():
     program = program_of(f"0 versions a 1; {HEARTBEAT}; 0 wait; 0 compact")
     assert shrink(program, lambda each: tried.append(each) or "versions" in each.kinds)[-1].kinds == {"versions"}
     assert not any(each.kinds & {"wait", "compact"} for each in tried)
+
+
+def without_time(store, against):
+    searcher = Searcher(store, against)
+    searcher.search.policy = ShrinkPolicy()
+    return searcher
+
+
+def test_a_change_counts_before_it_is_shrunk_and_the_next_search_finds_the_one_behind_it(draw):
+    draw("1 begin; 1 write b; 1 prewrite; 1 heartbeat; 2 begin one-phase; 2 write a; 2 prewrite")
+    searcher = without_time(BothChanges, ModelStore)
+    result = searcher.explore()
+    assert (changes_in(result), result.findings[0].is_shrunk) == (["KvTxnHeartBeat lock_ttl"], False)
+    assert searcher.result("fail").exit_code == ExitCode.ANOMALY
+    draw(PLAIN)
+    result = Searcher(BothChanges, ModelStore, searcher.tally).explore()
+    assert changes_in(result) == ["KvPrewrite one_pc_commit_ts", "KvTxnHeartBeat lock_ttl"]
+
+
+def test_a_difference_that_fails_a_late_repetition_is_no_change_also_without_shrinking(draw):
+    extra_ms = iter([1] * 6)
+
+    class Settling(ModelStore):
+        def heart_beat(self, request):
+            return {"lock_ttl": super().heart_beat(request)["lock_ttl"] + next(extra_ms, 0)}
+
+    draw(HEARTBEAT)
+    result = without_time(Settling, ModelStore).explore()
+    assert (result.findings, result.unstable) == ([], 1)
+
+
+@pytest.mark.parametrize(
+    ("tested", "base", "code"),
+    [(ModelStore, ScanIgnoresLimit, 0), (ScanIgnoresLimit, ModelStore, 1), (ScanIgnoresLimit, ScanIgnoresLimit, 1)],
+)
+def test_a_round_only_reports_what_the_base_alone_breaks(draw, tested, base, code):
+    draw("1 begin; 1 write ab; 1 prewrite; 1 commit; 2 begin; 2 scan ab 1")
+    searcher = Searcher(tested, base)
+    searcher.tally.result.excuses_base = True
+    outcome = outcome_of_programs(searcher.explore())
+    assert (outcome.code, [each.only_reported for each in outcome.findings]) == (code, [not code])
