@@ -10,13 +10,16 @@ a panic forbids the next start. Add the point to docs/reference/failpoints.md, a
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Final, cast
+
+from msgspec.structs import replace
 
 from quorumquake.cluster.api import SET_FAILPOINTS, Evidence, Faults
 from quorumquake.cluster.api.faults import Failpoint, Failpoints
 from quorumquake.harness.config.option_types import NAMES, choice, whole_number
 from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Effect, Resource, Stage
 from quorumquake.nemesis.fault import Injection, Parameter
@@ -55,6 +58,12 @@ POSTPONING: Final = (
     "on_schedule_merge",  # the next tick tries the merge again
     "apply_pending_snapshot",  # the snapshot stays in its queue, which a timer looks at again
 )
+# A store passes these when a subscription or a log backup begins or flushes. Only a search with ``--diff`` draws them.
+OF_READERS: Final = (
+    "cdc_before_initialize", "cdc_incremental_scan_start", "before_schedule_incremental_scan",
+    "before_post_incremental_scan", "before_schedule_resolver_ready",
+    "scan_after_get_snapshot", "delay_on_start_observe", "after_moving_to_flushing_files",
+)  # fmt: skip
 
 SLEEP_MS: Final = (20, 100, 400)
 MEAN_SLEEP_MS: Final = 4  # for each pass of a busy point, so that the store goes on serving
@@ -130,7 +139,7 @@ class FailpointDelay(_AtFailpoints):
         Parameter("sleep_ms", whole_number(1, 2_000), SLEEP_MS[1]),
         Parameter("stalls", choice("some", "hold")),
     )
-    allowed = (*BUSY, *RARE, *POSTPONING)
+    allowed = (*BUSY, *RARE, *POSTPONING, *OF_READERS)
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from a scenario's values."""
@@ -152,8 +161,12 @@ class FailpointDelay(_AtFailpoints):
         """
         ms = plan["sleep_ms"]
         percent = 100 if plan.get("stalls") == "hold" else min(100, max(1, 100 * MEAN_SLEEP_MS // ms))
-        sleeps = {name: Failpoint(name, "sleep", percent if name in BUSY else 100, ms) for name in (*BUSY, *RARE)}
-        points = [sleeps.get(name) or Failpoint(name, "return") for name in plan["points"]]
+        points = [
+            Failpoint(name, "return")
+            if name in POSTPONING
+            else Failpoint(name, "sleep", percent if name in BUSY else 100, ms)
+            for name in plan["points"]
+        ]
         return self.arm(plan, situation, points)
 
 
@@ -182,3 +195,15 @@ class FailpointPanic(_AtFailpoints):
         """
         points = [Failpoint(name, "panic", PANIC_PERCENT if name in BUSY else 100) for name in plan["points"]]
         return self.arm(plan, situation, points)
+
+
+def with_points(fault: PlannedFault, points: Sequence[str], stream: Stream) -> PlannedFault:
+    """Return a fault at failpoints with some of these points in place of its own. Any other fault stays as it is."""
+    if fault.kind == FailpointPanic.kind:  # a busy point would always fire first
+        fitting = [name for name in points if name in RARE] or [name for name in points if name in BUSY]
+    else:
+        fitting = list(points) if fault.kind == FailpointDelay.kind and "stalls" not in fault.plan else []
+    if not fitting:
+        return fault
+    drawn = stream.sample(fitting, min(len(fitting), len(fault.plan["points"]), RARE_POINTS))
+    return replace(fault, plan={**fault.plan, "points": drawn})

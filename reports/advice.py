@@ -23,6 +23,7 @@ _ADVICE: Final = {
     "most faults are unverified": _CALMER,
     "no fault was verified": _LONGER,
     "never happened": _LONGER,
+    "no round has ": _LONGER,
     "in the final phase": "See in the report if the run ended early or the cluster stayed down.",
     "no two transactions overlapped": "Raise --rate or --concurrency.",
     "ran out of time": "Run `quorumquake check` on the folder with a higher --check-timeout.",

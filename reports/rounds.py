@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
@@ -33,7 +33,10 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     verdicts = verdict_counts(summary.verdicts, [each.name for each in ranked if each.code == ExitCode.ANOMALY])
     headline = f"{count(summary.rounds, 'round')} in Docker: {verdicts}" if summary.rounds else "No round has ended"
     findings = [each.listed() for each in summary.findings] + [_accepted(each) for each in summary.known if each.covers]
-    facts = {}
+    findings += [
+        ListedFinding(Finding(UNKNOWN, each, each), ExitCode.UNKNOWN, "in the search") for each in summary.blind
+    ]
+    facts = _of_pull_request(summary)
     if total_s := summary.testing_s + summary.overhead_s:
         share = f"{summary.overhead_s / total_s:.0%}"
         facts["time"] = f"{length(round(total_s * SECOND))}, of which {share} for starting, stopping and checking"
@@ -51,6 +54,12 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     return SearchOverview(
         summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known, summary.progress, notes
     )
+
+
+def _of_pull_request(summary: RoundsSummary) -> dict[str, str]:
+    aimed = ", ".join(f"{count(rounds, 'round')} at {name}" for name, rounds in summary.aimed.items())
+    against = summary.against and f"{summary.against}, in {count(summary.lockstep_rounds, 'round')} of single requests"
+    return {name: text for name, text in {"against": against, "aimed": aimed}.items() if text}
 
 
 def _new_first(summary: RoundsSummary) -> list[RoundsFinding]:
@@ -111,6 +120,8 @@ def _in_short(summary: RoundsSummary) -> str:
         workloads = [name for name, _ in Counter(each.workload for each in summary.progress).most_common()]
         screen.fact("tested", some_of(workloads, f"{length(round(summary.testing_s * SECOND))} of "))
         screen.fact("faults", fault_totals(summary.faults))
+        for name, text in _of_pull_request(summary).items():
+            screen.fact(name, text)
         screen.optional("progress", trend(summary.progress) if summary.progress else "")
         screen.optional("rules", _rule_totals(summary) if summary.messages else "")
     screen.fact("not tested", _untried(summary))

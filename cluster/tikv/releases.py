@@ -177,6 +177,9 @@ _OLD_FAILPOINTS: Final = """
     raft_store_after_destroy_peer raftkv_async_write raftkv_async_write_finish region_apply_snap
     resolved_ts_after_scanner_get_snapshot scheduler_async_snapshot_finish scheduler_async_write_finish
     snapshot_enter_do_build txn_before_process_write
+    after_moving_to_flushing_files before_post_incremental_scan before_schedule_incremental_scan
+    before_schedule_resolver_ready cdc_before_initialize cdc_incremental_scan_start delay_on_start_observe
+    scan_after_get_snapshot
 """
 
 

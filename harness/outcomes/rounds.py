@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
-from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import Recognition, link_label
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.outcomes.known import KnownEntry
 from quorumquake.harness.outcomes.listed import ListedFinding
+
+NO_RULE_CHECKED: Final = "no round has checked a rule, although --broken-rules fail depends on that"
+NOT_COMPARED: Final = "no round has compared the build with that of --against"
 
 
 class RoundProgress(msgspec.Struct, frozen=True):
@@ -92,7 +96,7 @@ class RoundsFinding(msgspec.Struct, frozen=True):
         """Return it as an entry of the list of findings."""
         program = self.scenario if self.scenario.endswith(".json") else ""
         text = f"{self.summary} {self.harm}".rstrip()
-        only_reported = bool(failing_option(self.name)) and self.code == ExitCode.VALID
+        only_reported = self.code == ExitCode.VALID
         finding = Finding(self.name, self.signature, text, program, (), self.recognised, only_reported, self.steps)
         return ListedFinding(finding, self.code, f"in {count(len(self.rounds), 'round')}", self.repeat, self.folder)
 
@@ -116,6 +120,9 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         report: the path of the search's page; empty if there is none.
         left_out: the triggers of known bugs that no round had, because of ``--only-new``.
         untried: the possible sorts of which no round has ended, as phrases.
+        blind: why the search is at best unknown, whatever its rounds say.
+        against: the other build, as the user named it. ``lockstep_rounds`` counts the rounds that have compared it.
+        aimed: the number of rounds for each component that ``--diff`` changes.
     """
 
     folder: str
@@ -139,3 +146,7 @@ class RoundsSummary(msgspec.Struct, frozen=True):
     report: str = ""
     left_out: list[LeftOut] = []
     untried: list[str] = []
+    blind: list[str] = []
+    against: str = ""
+    lockstep_rounds: int = 0
+    aimed: dict[str, int] = {}

@@ -59,7 +59,7 @@ def test_other_clusters_are_refused_before_any_connection(cluster):
 
 def test_the_page_lists_every_point():
     page = (Path(__file__).parents[2] / "docs/reference/failpoints.md").read_text()
-    assert [name for name in (*BUSY, *RARE, *POSTPONING) if f"`{name}`" not in page] == []
+    assert [name for name in FailpointDelay.allowed if f"`{name}`" not in page] == []
 
 
 def test_a_hold_stops_each_thread_at_a_busy_point_but_only_in_one_store():

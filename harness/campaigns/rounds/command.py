@@ -16,7 +16,9 @@ import msgspec
 from quorumquake.harness.campaigns.batch import write_for_ci
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
+from quorumquake.harness.campaigns.rounds.aiming import describe_aims
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
+from quorumquake.harness.campaigns.rounds.choices import SMALL_LIMITS
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
 from quorumquake.harness.campaigns.rounds.deep_run import round_spec
 from quorumquake.harness.campaigns.rounds.draw import draw_sample
@@ -24,6 +26,7 @@ from quorumquake.harness.campaigns.rounds.left_out import leave_out_triggers
 from quorumquake.harness.campaigns.rounds.length import next_length_s
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.release import oldest
+from quorumquake.harness.campaigns.rounds.sort import leaves_load_open
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.survey import EngineSurvey, survey_engine
@@ -35,6 +38,7 @@ from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS,
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import SIM
 from quorumquake.harness.config.options import RUN
+from quorumquake.harness.core.diffs import read_diff
 from quorumquake.harness.core.errors import (
     EnvironmentFailure,
     ExitCode,
@@ -83,6 +87,8 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         else:
             given = {name: value for name, value in typed.items() if name in FIXED_IN_ROUNDS}
             tally = RoundsTally(typed.get("seed", secrets.randbits(32)), workload, given)
+        _require_single_requests(tally)
+        _add_diff(tally, options.diff, folder)
         sample = _checked_sample(tally)
         corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
@@ -96,6 +102,8 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         write_tally(folder, tally)
         say(f"exploring on {count(len(usable), 'Docker engine')}, seed {tally.seed}, recording to {folder}")
         say(f"drawing from {planned_faults(tally.nemeses, details=options.details)}")
+        if tally.diff:
+            say(describe_aims(tally.diff))
         for sentence in on_known_bugs:
             say(sentence)
         if corpus:
@@ -130,16 +138,36 @@ def limits_of(options: ExploreOptions) -> Limits:
     return Limits(options.runs or math.inf, options.time_limit_s or usual_limit_s, options.until_found)
 
 
+def _require_single_requests(tally: RoundsTally) -> None:
+    """Raise a UsageError if the search has options of lockstep, and no round could use them."""
+    if "against" not in tally.lockstep:
+        if tally.lockstep:
+            raise UsageError("--changes needs --against")
+        return
+    others = [f"--{name}" for name in tally.given_to_all if name == SMALL_LIMITS or not leaves_load_open({name: True})]
+    if obstacle := tally.workload or next(iter(others), ""):
+        raise UsageError(f"--against needs rounds of single requests, and {obstacle} rules them out: omit one of them")
+
+
+def _add_diff(tally: RoundsTally, file: str, resumed: Path | None) -> None:
+    """Put the diff into the tally of a new search. Raise a UsageError if a continued one had another."""
+    diff = read_diff(Path(file)) if file else None
+    if not resumed:
+        tally.diff = diff
+    elif diff and diff.files != (tally.diff and tally.diff.files):
+        raise UsageError(f"--diff differs from the search in {resumed}: omit it, or begin a new search")
+
+
 def _checked_sample(tally: RoundsTally) -> RoundOrder:
     """Return a round of the search without faults. Raise a UsageError for a mistake that every round would report."""
-    given = tally.given
+    given = tally.given_to_all
     if given.get("workload-opt") and tally.workload is None:
         raise UsageError("--workload-opt needs a WORKLOAD, because each round would draw another one")
     named = NemesisOption.of(given.get("nemesis", ())).named
     if beyond := [name for name in named if NEMESES[name].beyond_assumptions]:
         raise UsageError(f"TiKV does not promise to survive {beyond[0]}: omit it, or try it with `quorumquake run`")
     accepted = read_known(Path(given["known"])) if given.get("known") else ()
-    sample = RoundOrder(0, draw_sample(tally), next_length_s(()), given, accepted)
+    sample = RoundOrder(0, draw_sample(tally), next_length_s(()), given, accepted, lockstep=tally.lockstep)
     round_spec(sample)
     return sample
 

@@ -27,6 +27,7 @@ from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.planned import PlannedFault
+from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.faults import InjectedFault, faults_of
@@ -34,6 +35,7 @@ from quorumquake.harness.history.run_folder import SCENARIO
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
+from quorumquake.nemesis.failpoint_faults import with_points
 from quorumquake.nemesis.process_faults import ClientKill
 from quorumquake.nemesis.registry import NEMESES, names_of
 
@@ -59,6 +61,10 @@ class DeepRun(Sort):
         plan = plan_run(dataclasses.replace(self.spec(order), out=out))
         if order.recipe.theme and (faults := self.theme_faults(order.recipe.theme, plan)) is not None:
             plan = plan_run(dataclasses.replace(plan.spec, faults=faults))
+        if points := order.recipe.failpoints:
+            stream = Streams(order.recipe.seed)("failpoints")
+            faults = tuple(with_points(each, points, stream) for each in plan.schedule.faults)
+            plan = msgspec.structs.replace(plan, schedule=msgspec.structs.replace(plan.schedule, faults=faults))
         return msgspec.structs.replace(plan, schedule=without_lacking(plan.schedule, order.version))
 
     def why_not_planned(self, order: RoundOrder) -> str:

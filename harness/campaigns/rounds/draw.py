@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from quorumquake.harness.campaigns.rounds.aiming import draw_aimed
 from quorumquake.harness.campaigns.rounds.catalogue import SORTS, reserved_nemeses
 from quorumquake.harness.campaigns.rounds.guide import Guide
 from quorumquake.harness.campaigns.rounds.length import fits
@@ -40,7 +41,11 @@ def draw_next(
     fitting = [sort for sort in turns if fits(sort, tally.rounds, left_s, length_s)]
     if not fitting:
         return None
-    chosen = next_sort(fitting, tally, guide)
+    first = [sort for sort in fitting if sort.comes_first(turns[sort])]
+    if not first and (aimed := draw_aimed({sort: turns[sort] for sort in fitting}, tally, running)):
+        tally.count_round(aimed.sort)
+        return aimed
+    chosen = first[0] if first else next_sort(fitting, tally, guide)
     recipe = chosen.draw(turns[chosen])
     tally.count_round(chosen.name)
     return replace(recipe, sort=recipe.sort or chosen.name)
@@ -66,7 +71,7 @@ def turn_of(sort: Sort, tally: RoundsTally, guide: Guide, *, running: Sequence[R
         stream=Streams(tally.seed)(sort.name, drawn + 1),
         tally=tally,
         running=running,
-        given={**tally.given, "version": version} if version else tally.given,
+        given=tally.given_to_all | ({"version": version} if version else {}),
         nemeses=[name for name in tally.nemeses if name not in reserved_nemeses()],
         themes=tally.themes.get(sort.name, ()),
         guide=guide,

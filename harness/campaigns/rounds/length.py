@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from statistics import median, median_low
 from typing import Final
 
+from quorumquake.harness.campaigns.fuzz.policy import SHRINK_SHARE
 from quorumquake.harness.campaigns.rounds.sort import Sort
 from quorumquake.harness.campaigns.rounds.tally import Round
 
@@ -51,3 +52,9 @@ def length_within(sort: Sort, rounds: Sequence[Round], left_s: float, waiting: i
 def _overhead_s(sort: Sort, rounds: Sequence[Round]) -> float:
     measured = [recurring_overhead_s(sort, each) for each in rounds if each.testing_s and each.recipe.sort == sort.name]
     return _OVERHEAD_MARGIN * median(measured or [sort.overhead_s])
+
+
+def saved_for_shrinking_s(rounds: Sequence[Round]) -> float:
+    """Return how long the next round may shrink programs. All the time of a round with a failed program counts."""
+    used_s = sum(each.testing_s for each in rounds if any(finding.program for finding in each.findings))
+    return max(0.0, SHRINK_SHARE * sum(each.testing_s + each.overhead_s for each in rounds) - used_s)

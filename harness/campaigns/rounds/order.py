@@ -29,6 +29,8 @@ class RoundOrder(msgspec.Struct, frozen=True):
         earlier_groups: the ``anomaly_groups`` of the rounds that have ended.
         version: the version that TiKV reports; empty if the version is not known.
         left_s: the time until the search must end.
+        lockstep: ``--against`` and ``--changes``, which ``given`` lacks.
+        shrink_s: the time that the search has left for shrinking.
     """
 
     number: int
@@ -40,6 +42,8 @@ class RoundOrder(msgspec.Struct, frozen=True):
     earlier_groups: frozenset[Key] = frozenset()
     version: str = ""
     left_s: float = math.inf
+    lockstep: Mapping[str, Any] = {}
+    shrink_s: float = 0.0
 
     def without_rules(self) -> RoundOrder:
         """Return the order without the options of the rules, which need a record of the messages between the stores."""

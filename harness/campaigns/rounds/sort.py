@@ -127,6 +127,11 @@ class Sort(ABC):
         del turn
         return False
 
+    def comes_first(self, turn: Turn) -> bool:
+        """Return whether the user's options depend on a round of this sort, which the search has not had."""
+        del turn
+        return False
+
     def offer(self, sample: RoundOrder, plan: Plan, nemeses: Sequence[str]) -> Offer:
         """Return what this machine offers to the sort. The search asks each machine once, before the first round.
 

@@ -21,7 +21,7 @@ from quorumquake.harness.campaigns.rounds.draw import draw_next, untried_sorts
 from quorumquake.harness.campaigns.rounds.groups import anomaly_groups, deserves_folder, why_no_data
 from quorumquake.harness.campaigns.rounds.guide import Guide, new_states
 from quorumquake.harness.campaigns.rounds.left_out import without_triggers
-from quorumquake.harness.campaigns.rounds.length import length_within
+from quorumquake.harness.campaigns.rounds.length import length_within, saved_for_shrinking_s
 from quorumquake.harness.campaigns.rounds.one_round import RoundResult, run_round
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
@@ -93,14 +93,17 @@ class Rounds(Source[RoundResult]):
         waiting = sum(not tally.sorts_drawn.get(each.name) for each in untried_sorts(tally, self._version))
         length_s = self._length_s or length_within(sort, tally.rounds, left_s, waiting)
         scratch = None if worker.address else str(self._folder)
-        groups = anomaly_groups(tally.rounds)
-        order = RoundOrder(tally.drawn, recipe, length_s, tally.given, self._accepted, scratch, groups, self._version)
-        order = replace(order, length_s=sort.length_s(order), left_s=left_s)
+        given, groups = tally.given_to_all, anomaly_groups(tally.rounds)
+        order = RoundOrder(tally.drawn, recipe, length_s, given, self._accepted, scratch, groups, self._version)
+        order = replace(order, length_s=sort.length_s(order), left_s=left_s, lockstep=tally.lockstep)
+        order = replace(order, shrink_s=0 if running else saved_for_shrinking_s(tally.rounds))
         self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
         self._drawn += 1
         where = f" on {worker.address}" if worker.address else ""
         words = [recipe.workload, "--nemesis", ",".join(recipe.nemeses) or "none", *sort.phrases(recipe)]
         say(f"round {tally.drawn}{where}, {order.length_s:g} s: {' '.join(words)}")
+        if recipe.component:
+            say(f"  for {recipe.component}")
         if recipe.purpose:
             say(f"  {printable(recipe.purpose, _SENTENCE)}")
         return partial(run_round, order)

@@ -12,6 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
+from quorumquake.harness.campaigns.rounds.choices import SINGLE_REQUESTS
 from quorumquake.harness.campaigns.rounds.draw import untried_sorts
 from quorumquake.harness.campaigns.rounds.groups import rounds_by_finding
 from quorumquake.harness.campaigns.rounds.guide import new_states
@@ -23,7 +24,14 @@ from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.steps import Program
 from quorumquake.harness.history.run_folder import REPORT, read_if_sound
 from quorumquake.harness.outcomes.known import entries_of
-from quorumquake.harness.outcomes.rounds import RoundProgress, RoundsFinding, RoundsSummary, SharedTrait
+from quorumquake.harness.outcomes.rounds import (
+    NO_RULE_CHECKED,
+    NOT_COMPARED,
+    RoundProgress,
+    RoundsFinding,
+    RoundsSummary,
+    SharedTrait,
+)
 from quorumquake.harness.outcomes.trial import verdict_of
 
 _UNKNOWN_ONE_IN: Final = 5  # rounds may be unknown in a valid search
@@ -40,10 +48,23 @@ def code_of_rounds(rounds: Sequence[Round]) -> ExitCode:
 
 
 def code_of_search(tally: RoundsTally) -> ExitCode:
-    """Return ``code_of_rounds``, but at best unknown if broken rules must fail the search and none was checked."""
+    """Return ``code_of_rounds``, but at best unknown if the rounds have missed what the user asked for."""
     code = code_of_rounds(tally.rounds)
-    is_blind = tally.given.get("broken-rules") == "fail" and not any(each.rule_checks for each in tally.rounds)
-    return worst_code([code, ExitCode.UNKNOWN]) if is_blind else code
+    return worst_code([code, ExitCode.UNKNOWN]) if why_blind(tally) else code
+
+
+def why_blind(tally: RoundsTally) -> list[str]:
+    """Return why valid rounds do not make the search valid."""
+    reasons = []
+    if tally.given.get("broken-rules") == "fail" and not any(each.rule_checks for each in tally.rounds):
+        reasons.append(NO_RULE_CHECKED)
+    if tally.lockstep and not _in_lockstep(tally):
+        reasons.append(NOT_COMPARED)
+    return reasons
+
+
+def _in_lockstep(tally: RoundsTally) -> int:
+    return sum(each.has_verdict and each.recipe.workload == SINGLE_REQUESTS for each in tally.rounds)
 
 
 def summarise_search(
@@ -80,6 +101,10 @@ def summarise_search(
         rule_checks=sum(each.rule_checks for each in rounds),
         progress=progress,
         left_out=tally.left_out,
+        blind=why_blind(tally),
+        against=tally.lockstep.get("against", ""),
+        lockstep_rounds=_in_lockstep(tally) if tally.lockstep else 0,
+        aimed=dict(Counter(each.recipe.component for each in rounds if each.recipe.component)),
         untried=[sort.title for sort in untried_sorts(tally, version)],
     )
 

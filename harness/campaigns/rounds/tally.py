@@ -8,6 +8,8 @@ import msgspec
 
 from quorumquake.harness.campaigns.rounds.older_tallies import TallyBySort, sort_of_older_round
 from quorumquake.harness.campaigns.tally import Count
+from quorumquake.harness.config.command_options import OF_LOCKSTEP
+from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import AcceptedAnomaly
@@ -31,6 +33,8 @@ class Recipe(msgspec.Struct, frozen=True):
         without: the kinds of steps that its programs leave out, because of known bugs.
         sort: the name of the sort that carries the round out.
         purpose: a sentence for the user on why the search has drawn this round; usually empty.
+        component: the component of ``--diff`` at which the round aims; empty for a general round.
+        failpoints: the points that its faults at failpoints draw from; empty for all.
     """
 
     workload: str
@@ -42,6 +46,8 @@ class Recipe(msgspec.Struct, frozen=True):
     without: tuple[str, ...] = ()
     sort: str = ""
     purpose: str = ""
+    component: str = ""
+    failpoints: tuple[str, ...] = ()
 
     def choices(self) -> list[str]:
         """Return the drawn options as phrases, such as ``--commit async`` and ``accounts=40``."""
@@ -114,6 +120,7 @@ class RoundsTally(TallyBySort):
     Attributes:
         nemeses: the nemeses from which the search drew last.
         left_out: the triggers of known bugs that the search does not draw.
+        diff: that of ``--diff``.
     """
 
     rounds: list[Round] = msgspec.field(default_factory=list)
@@ -122,6 +129,17 @@ class RoundsTally(TallyBySort):
     schema_version: Literal[1] = 1
     left_out: list[LeftOut] = msgspec.field(default_factory=list)
     has_facts: bool = True
+    diff: Diff | None = None
+
+    @property
+    def given_to_all(self) -> dict[str, Any]:
+        """The options that the user has fixed for every sort of round."""
+        return {name: value for name, value in self.given.items() if name not in OF_LOCKSTEP}
+
+    @property
+    def lockstep(self) -> dict[str, Any]:
+        """The options that only rounds of single requests take."""
+        return {name: value for name, value in self.given.items() if name in OF_LOCKSTEP}
 
     def add_facts(self) -> None:
         """Give the crashes of an older tally today's signatures."""

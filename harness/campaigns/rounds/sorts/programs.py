@@ -56,7 +56,8 @@ class Programs(Sort):
         """Carry out ``fuzz`` on a new cluster."""
         recipe = order.recipe
         options = self.options(order) | {"out": scratch}
-        outcome = ProgramTrial(None, options, order.accepted, will_move=True, left_s=order.left_s).carry_out()
+        trial = ProgramTrial(None, options, order.accepted, will_move=True, left_s=order.left_s, saved_s=order.shrink_s)
+        outcome = trial.carry_out()
         ended = Round(order.number, recipe, outcome.code, outcome.findings, outcome.took_s, known=outcome.known)
         ended.faults = outcome.faults
         ended.unverified = [name for name in recipe.nemeses if name not in names_of(outcome.faults)]

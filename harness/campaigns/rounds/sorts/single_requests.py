@@ -2,24 +2,35 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Sequence
+from contextlib import closing
 from typing import Any, Final
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.images import ensure_images
 from quorumquake.cluster.tikv.releases import OLDEST, is_older
+from quorumquake.harness.campaigns.fuzz.lockstep import servers_of
 from quorumquake.harness.campaigns.fuzz.trial import with_enough_stores
 from quorumquake.harness.campaigns.rounds.choices import SINGLE_REQUESTS, SMALL_LIMITS, version_in
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.ruled_out import WITH_REPLICAS, WITH_STORE_SETTINGS
-from quorumquake.harness.campaigns.rounds.sort import Turn
+from quorumquake.harness.campaigns.rounds.sort import Offer, Turn
 from quorumquake.harness.campaigns.rounds.sorts.programs import Programs, options_of_round
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.run.plan import Plan
 
 _ONE_IN: Final = 3  # of these rounds has three stores, and one has API version 2
 
 
 class SingleRequests(Programs):
-    """A search for programs of single requests. These have their own events, so the round has no nemesis."""
+    """A search for programs of single requests. These have their own events, so the round has no nemesis.
+
+    With ``--against``, both builds get the programs in lockstep.
+    """
 
     name = "single-requests"
     title = SINGLE_REQUESTS
@@ -29,6 +40,23 @@ class SingleRequests(Programs):
     def can_draw(self, turn: Turn) -> bool:
         """Offer a round unless the user has chosen the load, or TiKV is older than the releases that we support."""
         return turn.may_choose_load and not is_older(version_in(turn.given), OLDEST)
+
+    def comes_first(self, turn: Turn) -> bool:
+        """Begin a search with ``--against``, however short it is."""
+        return bool(turn.tally.lockstep) and not turn.drawn
+
+    def offer(self, sample: RoundOrder, plan: Plan, nemeses: Sequence[str]) -> Offer:
+        """Raise a UsageError if the search has ``--against``, and could not compare the builds."""
+        del nemeses
+        if against := sample.lockstep.get("against"):
+            if is_older(sample.version, OLDEST):
+                raise UsageError(f"--against needs single requests, and TiKV {sample.version} is too old for them")
+            assert plan.spec.docker is not None
+            _, base = servers_of(plan.spec.docker, against)
+            image = base.kv_image if ":" in against else f"{base.kv_image}:{base.version}"
+            with closing(Engine()) as engine:
+                asyncio.run(ensure_images(engine, [image], "name another build in --against"))
+        return Offer()
 
     def draw(self, turn: Turn) -> Recipe:
         """Draw the cluster. Only three stores have changes of leader, and only API version 2 has raw keys with TTL."""
@@ -43,4 +71,4 @@ class SingleRequests(Programs):
 
     def options(self, order: RoundOrder) -> dict[str, Any]:
         """Return the options of ``fuzz --requests``."""
-        return with_enough_stores(options_of_round(order)) | {"requests": True}
+        return with_enough_stores(options_of_round(order)) | {"requests": True, **order.lockstep}
