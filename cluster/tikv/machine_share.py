@@ -14,6 +14,7 @@ from quorumquake.cluster.tikv.disk_size import parse_size
 from quorumquake.cluster.tikv.settings import Table, each_setting, laid_over, table_with, value_at
 from quorumquake.harness.config.toml_file import toml_value
 from quorumquake.harness.system.memory import Memory
+from quorumquake.harness.system.slot import current_slot
 
 FEWEST_THREADS: Final = 2  # with one, a pool has none of the races between its threads
 PARTITIONED: Final = ("partitioned-raft-kv", "raft-kv2")  # the two names of one ``storage.engine``
@@ -54,10 +55,10 @@ class Machine(NamedTuple):
 
     @staticmethod
     def this() -> Machine:
-        """Return the machine of the harness."""
+        """Return the machine of the harness, or the part of it that this job has."""
         room = Memory().shared(with_swap=False)
         cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-        return Machine(cores or 1, room.total if room else 0)
+        return Machine(cores or 1, room.total // current_slot().jobs if room else 0)
 
 
 class Share(NamedTuple):

@@ -15,7 +15,7 @@ from quorumquake.harness.campaigns.loop import Listed, carry_out
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial, Trial, failed_outcome
-from quorumquake.harness.campaigns.workers import MANY, ProcessKilled, Worker
+from quorumquake.harness.campaigns.workers import MANY, ProcessKilled, SlotWorker, Worker
 from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, worst_code
@@ -24,6 +24,7 @@ from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import plan_run, used_client
 from quorumquake.harness.run.stored import features_of
+from quorumquake.harness.system.slot import Slot
 from quorumquake.reports.ci_output import annotate_github, junit
 from quorumquake.reports.console import as_json, say, say_notes, show
 from quorumquake.reports.drill.screen import drill_screen
@@ -43,7 +44,20 @@ class _Independent(Listed[RunOutcome]):
         self.on_end(place, failed_outcome(error, "The run did not end") if is_killed else failed_outcome(error))
 
 
-def run_trials(trials: Mapping[str, Trial], executor: Executor, on_end: OnEnd) -> dict[str, RunOutcome]:
+def run_each(trials: Iterable[Trial], workers: Sequence[Worker], on_end: Callable[[int, RunOutcome], None]) -> None:
+    """Take a trial whenever a worker has room, and call ``on_end`` with its position and its outcome."""
+    carry_out(_Independent(trials, on_end), workers)
+
+
+def workers_of(executor: Executor, slots: Sequence[Slot], capacity: int) -> list[Worker]:
+    """Return a worker for each slot; without slots, one that takes so many trials at a time."""
+    machine = Worker(executor, capacity)
+    return [SlotWorker(machine, each) for each in slots] or [machine]
+
+
+def run_trials(
+    trials: Mapping[str, Trial], executor: Executor, on_end: OnEnd, slots: Sequence[Slot] = ()
+) -> dict[str, RunOutcome]:
     """Carry out trials, and return their outcomes in the same order.
 
     After an interruption, the trials that did not end have the exit code INTERRUPTED.
@@ -52,6 +66,7 @@ def run_trials(trials: Mapping[str, Trial], executor: Executor, on_end: OnEnd) -
         trials: the trials by name.
         executor: decides how many of them run at a time.
         on_end: called with the name and the outcome of each trial when it ends.
+        slots: if there are any, each gets one trial at a time.
     """
     names = list(trials)
     outcomes: dict[str, RunOutcome] = {}
@@ -60,16 +75,27 @@ def run_trials(trials: Mapping[str, Trial], executor: Executor, on_end: OnEnd) -
         outcomes[names[place]] = outcome
         on_end(names[place], outcome)
 
-    carry_out(_Independent(list(trials.values()), record), [Worker(executor, MANY)])
+    run_each(trials.values(), workers_of(executor, slots, MANY), record)
     for place, name in enumerate(names):
         if name not in outcomes:
             record(place, INTERRUPTED_OUTCOME)
     return {name: outcomes[name] for name in names}
 
 
-def run_all(specs: Mapping[str, RunSpec], executor: Executor, on_end: OnEnd) -> dict[str, RunOutcome]:
+def run_all(
+    specs: Mapping[str, RunSpec], executor: Executor, on_end: OnEnd, slots: Sequence[Slot] = ()
+) -> dict[str, RunOutcome]:
     """Carry out a run for each spec, like ``run_trials``."""
-    return run_trials({name: RunTrial(spec) for name, spec in specs.items()}, executor, on_end)
+    return run_trials({name: RunTrial(spec) for name, spec in specs.items()}, executor, on_end, slots)
+
+
+def slots_for(specs: Sequence[RunSpec], jobs: int | None) -> tuple[Slot, ...]:
+    """Return the slots for the value of ``--jobs``; none without that option. Raises like ``slots_for_runs``."""
+    if jobs is None or not specs:
+        return ()
+    from quorumquake.harness.campaigns.jobs import slots_for_runs  # noqa: PLC0415 (slow, because it imports Docker)
+
+    return slots_for_runs(specs, jobs)
 
 
 def announce_notes(clusters: Iterable[Cluster], specs: Iterable[RunSpec] = ()) -> None:
@@ -81,7 +107,13 @@ def announce_notes(clusters: Iterable[Cluster], specs: Iterable[RunSpec] = ()) -
 
 
 def run_many(
-    spec: RunSpec, seeded: Sequence[RunSpec], times: int, output: DetailedOutput, junit_file: Path | None
+    spec: RunSpec,
+    seeded: Sequence[RunSpec],
+    times: int,
+    output: DetailedOutput,
+    junit_file: Path | None,
+    *,
+    jobs: int | None = None,
 ) -> ExitCode:
     """Carry out a run several times, print the outcomes, and return the worst exit code.
 
@@ -91,6 +123,7 @@ def run_many(
         times: the number of runs if ``seeded`` is empty.
         output: how to print the outcomes.
         junit_file: where to write the outcomes as JUnit XML, if anywhere.
+        jobs: the value of ``--jobs``.
 
     Raises:
         UsageError: the options do not fit together.
@@ -105,8 +138,12 @@ def run_many(
         specs = {f"{spec.workload}, run {number + 1}": _repetition(spec, number) for number in range(times)}
     if client := used_client(spec):
         say(f"testing {tested_words([spec])}{client}: {count(len(specs), 'run')}")
-    with LiveRuns(len(specs), details=output.details) as live, processes(simulated=spec.simulated) as executor:
-        outcomes = run_all(specs, executor, live.end)
+    slots = slots_for(list(specs.values()), jobs)
+    with (
+        LiveRuns(len(specs), details=output.details) as live,
+        processes(simulated=spec.simulated, jobs=len(slots) or 1) as executor,
+    ):
+        outcomes = run_all(specs, executor, live.end, slots)
     return publish(outcomes, output, junit_file, tested_words([spec]))
 
 

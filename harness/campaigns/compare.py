@@ -20,7 +20,7 @@ from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, RUN, S
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.release_bugs import Build, only_in
-from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
 from quorumquake.harness.outcomes.comparison import AFTER, ComparedRun, Comparison, Side, UpgradeRuns, compare_sides
@@ -83,12 +83,14 @@ def compare(
     notes = _other_options(specs[0], specs[1])
     if drills := [str(each) for path in (path_a, path_b) for each in _drills_at(path)[-1:]]:
         notes.append(f"This leaves out drills, which `compare` takes by their own folders: {listed(drills)}.")
+    if crowded := [run for run in (*a.runs, *b.runs) if run.crowding]:
+        notes.append(f"The times leave out {count(len(crowded), 'run')} on a crowded machine: {crowded[0].crowding}.")
     if one_upgrades:
         notes.insert(0, _upgrade_note(specs[0], specs[1]))
     upgrade = _read_upgrade(path_upgrade, specs, known) if path_upgrade else None
     lockstep, on_searches = read_lockstep(_paths_at(path_b), specs[0], specs[1], known)
     comparison = compare_sides(a, b, notes + on_searches, is_cost=only_b_upgrades, upgrade=upgrade, lockstep=lockstep)
-    if not comparison.differences:
+    if not comparison.differences and not crowded:
         raise UsageError(f"{path_a} and {path_b} have no number in common: on one side no run of a test has ended")
     _add_known_bugs(comparison, *map(_builds_in, folders))
     show(as_json(comparison) if typed.get("format") == "json" else comparison_text(comparison, page))
@@ -241,7 +243,7 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
     """Take the verdict of a run from its results, and measure its history, unless the run failed."""
     verdict = verdict_of(results.exit_code) if results.stage == "judged" else "failed"
     measures: dict[str, float] = {}
-    if verdict != "failed":
+    if verdict != "failed" and not results.crowding:
         history = history_of(check_of(spec), folder)
         seen = overview(history, spec.concurrency)
         measures = measure(history, seen) | {f"{AFTER}{kind}": took for kind, took in recoveries(seen).items()}
@@ -256,4 +258,5 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
         known=[f"{each.label} ({each.anomaly})" for each in results.known if each.covers],
         peaks=results.peaks(),
         reported=sorted(set(map(title_of, results.only_reported()))),
+        crowding=results.crowding or "",
     )

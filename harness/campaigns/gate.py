@@ -13,12 +13,23 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.campaigns.batch import OnEnd, announce_notes, publish, run_all, run_trials, tested_words
+from quorumquake.harness.campaigns.batch import (
+    OnEnd,
+    announce_notes,
+    publish,
+    run_all,
+    run_each,
+    run_trials,
+    slots_for,
+    tested_words,
+    workers_of,
+)
 from quorumquake.harness.campaigns.drill.in_gate import conclude_drills, plan_drills
 from quorumquake.harness.campaigns.drill.plan import PlannedDrill
 from quorumquake.harness.campaigns.gate_limits import GateLimit, Requirement, limited, unmet
 from quorumquake.harness.campaigns.gate_lockstep import LockstepTrial, plan_lockstep
 from quorumquake.harness.campaigns.processes import processes
+from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial
 from quorumquake.harness.config.command_options import OF_RULES, output_of
 from quorumquake.harness.config.given_options import read_options, with_typed
 from quorumquake.harness.config.option_types import DURATION, SEEDS
@@ -29,6 +40,7 @@ from quorumquake.harness.core.text import count, length
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import added_workloads, plan_run, spec_of, used_client
+from quorumquake.harness.system.slot import Slot
 from quorumquake.reports.console import say
 from quorumquake.reports.live_runs import LiveRuns
 
@@ -88,6 +100,9 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
     except UsageError as error:
         raise UsageError(f"{path}: {error}") from None
     _announce(path, of_seeds, drills, lockstep)
+    slots = slots_for([spec for specs in of_seeds for spec in specs.values()], typed.get("jobs"))
+    if "jobs" in typed and drills:
+        say("drills run one at a time, because they measure time")
     for drill in drills:
         drill.open_folder()
     rounds = _rounds(of_seeds, drills)
@@ -99,10 +114,13 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
     simulated = all(spec.simulated for spec in rounds[0].values())
     output = output_of(typed)
     trials = sum(map(len, rounds)) + bool(lockstep)
-    with LiveRuns(trials, details=output.details) as live, processes(simulated=simulated) as executor:
+    with (
+        LiveRuns(trials, details=output.details) as live,
+        processes(simulated=simulated, jobs=len(slots) or 1) as executor,
+    ):
         in_lockstep = _run_lockstep(lockstep, executor, live) if lockstep else {}
-        runner = _GateRunner(executor)
-        for number, specs in enumerate(rounds):
+        runner = _GateRunner(executor, slots)
+        for number, specs in enumerate(_waves(rounds, len(slots) // len(of_seeds[0]) if slots else 1)):
             if number and time.monotonic() - begun + longest_s > budget_s:
                 break
             before = time.monotonic()
@@ -126,6 +144,12 @@ def _rounds(of_seeds: Sequence[dict[str, RunSpec]], drills: Sequence[PlannedDril
     of_drills = ([{name: spec} for name, spec in drill.specs.items()] for drill in drills)
     together = itertools.zip_longest(of_seeds, *of_drills, fillvalue={})
     return [{name: spec for specs in each for name, spec in specs.items()} for each in together]
+
+
+def _waves(rounds: Sequence[dict[str, RunSpec]], size: int) -> Iterator[dict[str, RunSpec]]:
+    """Yield the runs of ``size`` repetitions at a time, or of one. A small gate thus keeps all jobs busy."""
+    for first in range(0, len(rounds), size or 1):
+        yield {name: spec for specs in rounds[first : first + (size or 1)] for name, spec in specs.items()}
 
 
 def _announce(
@@ -231,23 +255,33 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
 class _GateRunner:
     """Carries out the runs of a gate. Once a run has kept the data of its servers, the later ones keep none."""
 
-    def __init__(self, executor: Executor) -> None:
+    def __init__(self, executor: Executor, slots: Sequence[Slot] = ()) -> None:
         self._executor = executor
+        self._slots = slots
         self._has_data = False
 
-    def run(self, specs: Mapping[str, RunSpec], on_end: OnEnd = lambda *_: None) -> dict[str, RunOutcome]:
+    def run(self, specs: Mapping[str, RunSpec], on_end: OnEnd = lambda *_: None) -> None:
         if not any(spec.cluster_choice.new_servers for spec in specs.values()):
-            return run_all(specs, self._executor, on_end)
-        outcomes: dict[str, RunOutcome] = {}
-        for name, spec in specs.items():
-            chosen = dataclasses.replace(spec, no_keep_data=spec.no_keep_data or self._has_data)
-            outcomes |= run_all({name: chosen}, self._executor, self._note_data)
-            on_end(name, outcomes[name])
-        return outcomes
+            run_all(specs, self._executor, on_end)
+            return
+        # A drill measures time, so it gets the whole machine. Without slots, all runs keep their order.
+        alone = {name: spec for name, spec in specs.items() if spec.drill or not self._slots}
+        self._run_in_docker({name: spec for name, spec in specs.items() if name not in alone}, self._slots, on_end)
+        self._run_in_docker(alone, (), on_end)
 
-    def _note_data(self, _name: str, outcome: RunOutcome) -> None:
-        if outcome.folder and RunFolder(Path(outcome.folder)).data.is_dir():
-            self._has_data = True
+    def _run_in_docker(self, specs: Mapping[str, RunSpec], slots: Sequence[Slot], on_end: OnEnd) -> None:
+        left = dict(enumerate(specs))
+
+        def record(place: int, outcome: RunOutcome) -> None:
+            self._has_data |= bool(outcome.folder) and RunFolder(Path(outcome.folder)).data.is_dir()
+            on_end(left.pop(place), outcome)
+
+        chosen = (
+            dataclasses.replace(each, no_keep_data=each.no_keep_data or self._has_data) for each in specs.values()
+        )
+        run_each(map(RunTrial, chosen), workers_of(self._executor, slots, 1), record)
+        for place in list(left):
+            record(place, INTERRUPTED_OUTCOME)
 
 
 def _run_round(

@@ -99,7 +99,7 @@ def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
 
     A valid outcome fails if a limit is broken, and becomes unknown if the run lacks the measure of a limit.
 
-    Known anomalies excuse no broken limit.
+    Known anomalies excuse no broken limit, but a crowded machine makes it unknown.
     """
     broken = [
         f"{each.text}, but it was {outcome.measures[each.measure]:.3g}{'' if each.measure == 'throughput' else ' s'}"
@@ -114,6 +114,11 @@ def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
         )
     if outcome.code != ExitCode.VALID or not broken:
         return outcome
+    if outcome.crowding:
+        summary = f"{'; '.join(broken)}; the machine was crowded: {outcome.crowding}"
+        return msgspec.structs.replace(
+            outcome, code=ExitCode.UNKNOWN, headline="A limit was not tested", summary=summary
+        )
     return msgspec.structs.replace(
         outcome,
         code=ExitCode.ANOMALY,

@@ -6,7 +6,7 @@ import math
 import time
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from enum import Enum, auto
 from typing import Final, Generic, NamedTuple, TypeVar
@@ -95,7 +95,7 @@ def each_result(tasks: Sequence[Callable[[], R]], workers: Sequence[Worker], on_
 class Listed(Source[R]):
     """Trials that are known from the start. ``on_end`` gets the position and the outcome of each."""
 
-    def __init__(self, tasks: Sequence[Callable[[], R]], on_end: Callable[[int, R], None]) -> None:
+    def __init__(self, tasks: Iterable[Callable[[], R]], on_end: Callable[[int, R], None]) -> None:
         self._tasks = iter(tasks)
         self.on_end = on_end
 
@@ -173,7 +173,7 @@ class _Loop(Generic[R]):
             self._workers = [each for each in self._workers if each is not worker]
             if not self._workers:
                 raise
-            say(f"going on without {worker.address}: {failure}")
+            say(f"going on without {worker.name}: {failure}")
 
     def _record(self, place: int) -> None:
         worker, future = self._running[place]

@@ -26,6 +26,7 @@ from typing import Any, Final, TypeVar
 
 from quorumquake.harness.system.children import Child, Frames, frame
 from quorumquake.harness.system.signals import STOPPING, handle_signals
+from quorumquake.harness.system.slot import InSlot, Slot
 from quorumquake.reports.console import say
 
 R = TypeVar("R")
@@ -74,8 +75,8 @@ def _ignore(number: int, frame: FrameType | None) -> None:
 
 
 @contextmanager
-def processes(*, simulated: bool, patience_s: float = _PATIENCE_S) -> Iterator[Executor]:
-    """Provide an executor for this machine. Runs on a real cluster follow each other.
+def processes(*, simulated: bool, patience_s: float = _PATIENCE_S, jobs: int = 1) -> Iterator[Executor]:
+    """Provide an executor for this machine.
 
     From now on SIGINT and SIGTERM only stop the tasks, also those that are submitted later: ``Future.result`` then
     raises KeyboardInterrupt. This lasts until the program ends, so that it can print the results. The end of the block
@@ -84,9 +85,10 @@ def processes(*, simulated: bool, patience_s: float = _PATIENCE_S) -> Iterator[E
     Args:
         simulated: whether the runs are simulated. A run on a real cluster may take any time to remove its faults.
         patience_s: how long a simulated run may take to end when it is stopped.
+        jobs: how many real runs it takes at a time. With several, each task must be ``InSlot``.
     """
     _watch_signals(_LIMIT_S if simulated else 0)
-    workers = (os.cpu_count() or 1) if simulated else 1
+    workers = (os.cpu_count() or 1) if simulated else jobs
     with _ProcessExecutor(workers, patience_s if simulated else math.inf) as executor:
         yield executor
     if _announcing.acquire(timeout=_PATIENCE_S):  # the end of the program would cut that message off
@@ -107,7 +109,7 @@ class _ProcessExecutor(ThreadPoolExecutor):
         super().__init__(workers)
         self._stop = stop or _stopping
         self._patience_s = patience_s
-        self._idle: list[Child] = []
+        self._idle: dict[Slot | None, list[Child]] = {}  # a process never leaves its slot
         self._is_closing = False
 
     def submit(self, fn: Callable[..., R], /, *args: Any, **kwargs: Any) -> Future[R]:
@@ -119,8 +121,9 @@ class _ProcessExecutor(ThreadPoolExecutor):
         del wait, cancel_futures
         self._is_closing = True
         super().shutdown(wait=True, cancel_futures=True)
-        while self._idle:
-            self._idle.pop().kill()
+        for idle in self._idle.values():
+            while idle:
+                idle.pop().kill()
 
     def _must_stop(self) -> bool:
         return self._is_closing or self._stop.is_set()
@@ -129,8 +132,9 @@ class _ProcessExecutor(ThreadPoolExecutor):
         if self._must_stop():
             raise KeyboardInterrupt
         task = pickle.dumps((fn, args, kwargs))
+        idle = self._idle.setdefault(fn.slot if isinstance(fn, InSlot) else None, [])
         try:
-            worker = self._idle.pop()
+            worker = idle.pop()
         except IndexError:
             # In a group of its own: Ctrl-C in the terminal reaches only the program, which stops its workers once.
             worker = Child.spawn(serve, self._patience_s, process_group=0)
@@ -141,7 +145,7 @@ class _ProcessExecutor(ThreadPoolExecutor):
             if answer is None or self._must_stop():
                 worker.kill()
             else:
-                self._idle.append(worker)
+                idle.append(worker)
         if answer is None:
             raise KeyboardInterrupt if self._must_stop() else BrokenExecutor("a worker process was killed")
         result, error = pickle.loads(answer)  # noqa: S301 (from this program)

@@ -113,6 +113,7 @@ class RunTrial(Trial):
             reported=reported_findings(results) or msgspec.UNSET,
             warnings=list(warnings_of(results)) or msgspec.UNSET,
             effort=Effort(seen.ok, seen.served_share, versions, named_bugs_line(builds_of(finished.folder))),
+            crowding=results.crowding,
         )
 
 

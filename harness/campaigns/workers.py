@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import os
 import secrets
 import socket
@@ -14,8 +15,10 @@ from concurrent.futures import BrokenExecutor, CancelledError, Executor, Future,
 from typing import Any, Final, TypeVar
 
 from quorumquake.harness.campaigns.processes import call_in_process, is_stopping, processes
+from quorumquake.harness.config.option_types import MOST_JOBS
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.install_hint import install_hint
+from quorumquake.harness.system.slot import InSlot, Slot
 
 R = TypeVar("R")
 
@@ -38,13 +41,20 @@ class Worker:
     Attributes:
         capacity: how many tasks it takes at a time.
         address: the address of a dask worker; empty for this machine.
+        most_jobs: into how many slots it can be divided.
     """
 
     address = ""
+    most_jobs: float = math.inf
 
     def __init__(self, executor: Executor, capacity: int = 1) -> None:
         self._executor = executor
         self.capacity = capacity
+
+    @property
+    def name(self) -> str:
+        """Its name in a message."""
+        return self.address
 
     def submit(self, task: Callable[[], R]) -> Future[R]:
         """Begin a task, which must be picklable. Raises EnvironmentFailure if the worker has disappeared."""
@@ -82,6 +92,29 @@ class ThisThread(Worker):
         return future
 
 
+class SlotWorker(Worker):
+    """One of several jobs on a machine. It carries out one task at a time, in its slot."""
+
+    def __init__(self, machine: Worker, slot: Slot) -> None:
+        super().__init__(Executor())
+        self._machine = machine
+        self._slot = slot
+        self.address = machine.address
+
+    @property
+    def name(self) -> str:
+        """Its name in a message."""
+        return " on ".join(filter(None, (f"the job in {self._slot.subnet}", self.address)))
+
+    def submit(self, task: Callable[[], R]) -> Future[R]:
+        """Begin a task in the slot."""
+        return self._machine.submit(InSlot(self._slot, task))
+
+    def poll(self, future: Future[R]) -> R | None:
+        """Return the result of a task or raise its error, as the machine does."""
+        return self._machine.poll(future)
+
+
 class _DaskPool(Worker):
     """All workers of a dask scheduler, which gives the task of a dead worker to another one."""
 
@@ -117,6 +150,7 @@ class _DaskMachine(_DaskPool):
     def __init__(self, client: Any, scheduler: str, address: str) -> None:
         super().__init__(client.get_executor(pure=False, workers=[address], allow_other_workers=False), 1, scheduler)
         self.address = address
+        self.most_jobs = client.nthreads().get(address, 1)  # each job waits in a thread
         self._client = client
         self._token = secrets.token_hex(8)
         self._next_look = 0.0
@@ -171,8 +205,8 @@ def _stop(token: str) -> None:
 def workers(scheduler: str = "", *, simulated: bool) -> Iterator[Sequence[Worker]]:
     """Provide the workers of a scheduler, or this machine if the address is empty.
 
-    Simulated trials go to one pool. Otherwise each machine is a worker, and gets one trial at a time. SIGINT, SIGTERM
-    and the end of the block stop the tasks.
+    Simulated trials go to one pool. Otherwise each machine is a worker, and gets one trial at a time, unless
+    ``jobs.side_by_side`` divides it. SIGINT, SIGTERM and the end of the block stop the tasks.
 
     Raises:
         EnvironmentFailure: dask is not installed, or the scheduler does not answer, or has no worker for real trials.
@@ -188,7 +222,8 @@ def workers(scheduler: str = "", *, simulated: bool) -> Iterator[Sequence[Worker
                 for machine in _machines_of(client, scheduler):
                     stack.callback(machine.stop)
                     of_dask.append(machine)
-        executor = stack.enter_context(processes(simulated=simulated, patience_s=0))  # signals now set ``is_stopping``
+        # From here on, signals set ``is_stopping``.
+        executor = stack.enter_context(processes(simulated=simulated, patience_s=0, jobs=MOST_JOBS))
         yield of_dask or [Worker(executor, MANY if simulated else 1)]
 
 

@@ -79,6 +79,7 @@ def run(
     junit: Path | None,
     scenario: Path | None,
     save_scenario: Path | None,
+    jobs: int | None = None,
 ) -> ExitCode:
     """Run a test, print its outcome, and return the exit code.
 
@@ -92,6 +93,7 @@ def run(
         junit: where to write the outcomes of several runs as JUnit XML.
         scenario: the scenario file to run instead of a workload.
         save_scenario: where to save the run as a scenario.
+        jobs: how many of several runs in Docker go side by side.
 
     Raises:
         UsageError: the arguments do not go together.
@@ -106,9 +108,9 @@ def run(
             announce_load(spec)
             forecast_memory(spec)
             seeded = [_with_seed(spec, seed, typed, file, is_scenario=bool(scenario)) for seed in seeds or ()]
-            return run_many(spec, seeded, repeat or 1, output, junit)
-        if junit:
-            raise UsageError("--junit needs --seeds or --repeat")
+            return run_many(spec, seeded, repeat or 1, output, junit, jobs=jobs)
+        if junit or jobs is not None:
+            raise UsageError(f"--{'junit' if junit else 'jobs'} needs --seeds or --repeat")
         plan = plan_run(spec)
     if dry_run:
         command = spec.command_line() if scenario is None else f"quorumquake run --scenario {scenario}"

@@ -26,6 +26,7 @@ from quorumquake.harness.config.command_options import (
     GUARANTEES,
     HISTORY,
     ISOLATION,
+    JOBS,
     OF_DRILLS_RUNS,
     OF_RULES,
     OF_TABLES,
@@ -100,7 +101,7 @@ def cli() -> None:
 
 @cli.command(cls=GroupedCommand)
 @click.argument("workload", required=False)
-@takes(RUN, SERVERS, BINARIES, DETAILED_OUTPUT)
+@takes(RUN, SERVERS, BINARIES, JOBS, DETAILED_OUTPUT)
 @CONFIG
 @click.option(
     "--dry-run", cls=GroupedOption, heading=Group.OUTPUT, is_flag=True, help="Print the fault schedule and stop."
@@ -109,7 +110,7 @@ def cli() -> None:
     "--seeds",
     metavar=SEEDS.metavar,
     callback=lambda _context, _parameter, value: value and SEEDS.read(value, "--seeds"),
-    help="Run once with each of these seeds, several at a time.",
+    help="Run once with each of these seeds; simulated runs go side by side.",
 )
 @click.option(
     "--repeat",
@@ -126,7 +127,8 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
     Runs WORKLOAD, injects faults, checks the history and writes a report. Begin with bank;
     `quorumquake list workloads` names the others.
     """
-    return load("cli.commands").run(typed=with_images(typed), **given)
+    jobs = typed.pop("jobs", None)
+    return load("cli.commands").run(typed=with_images(typed), jobs=jobs, **given)
 
 
 @cli.command(cls=GroupedCommand)
@@ -159,7 +161,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
         cluster = load("campaigns.tally").cluster_to_continue(Path(folder), cluster)
     if cluster == NEW_IN_DOCKER:
         return load("campaigns.rounds.command").explore_in_docker(workload, typed, junit)
-    if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus", "diff") if name in typed]:
+    if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus", "diff", "jobs", "dry-run") if name in typed]:
         raise UsageError(f"--{idle[0]} needs {DOCKER}")
     if workload is None and not folder:
         raise UsageError(f"name a WORKLOAD to search the simulated cluster, or search a real TiKV with {DOCKER}")
@@ -239,6 +241,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
     OUT,
     KEPT_DATA,
     TRACES,
+    JOBS,
     DETAILED_OUTPUT,
 )
 @_JUNIT

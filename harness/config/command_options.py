@@ -18,10 +18,12 @@ from quorumquake.harness.config.option_table import (
     output_option,
 )
 from quorumquake.harness.config.option_types import (
+    AUTO_JOBS,
     COLUMNS,
     DURATION,
     FILE,
     FLAG,
+    JOB_COUNT,
     MEMORY,
     NAMES,
     SCHEDULER,
@@ -140,6 +142,13 @@ class ExploreOptions(DetailedOutput):
         None, DURATION, "Length of each round in Docker. [default: four times its overhead, at least 90s]", off=None
     )
     diff: str = docker_option("", FILE, "Aim most rounds at the code that this diff changes, and measure if it ran.")
+    jobs: int = docker_option(
+        "auto",
+        JOB_COUNT,
+        "Rounds side by side on each Docker engine; auto: as many as cores and memory allow.",
+        off=AUTO_JOBS,
+    )
+    dry_run: bool = docker_option(False, FLAG, "Print the plan of the search, and stop.", off=False)
     corpus: str = docker_option("", text("DIR"), "Learn from the earlier searches in this folder, and add this one.")
     resume: str = option("", text("DIR"), "Continue the search that has this folder.")
 
@@ -211,6 +220,11 @@ ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
 FUZZ: Final = options_of(FuzzOptions)
 OF_LOCKSTEP: Final = {name: FUZZ[name] for name in ("against", "changes")}
+JOBS: Final = {
+    "jobs": replace(
+        EXPLORE["jobs"], help="Runs side by side in Docker; auto: as many as cores and memory allow. [default: 1]"
+    )
+}
 OF_RULES: Final = {name: RUN[name] for name in ("record-messages", "broken-rules")}
 # The options of a run that `explore` takes only in Docker, and all that a user can fix for the rounds there.
 ONLY_IN_ROUNDS: Final = (

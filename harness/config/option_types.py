@@ -296,6 +296,13 @@ ZONES: Final = OptionType(
 ROUND_TRIPS: Final = OptionType(
     "60ms,a-b=10ms", f"times of at most {_LONGEST_ROUND_TRIP_MS}ms, such as 60ms or 60ms,east-west=10ms", _round_trips
 )
+AUTO_JOBS: Final = 0  # as many as fit
+MOST_JOBS: Final = 256
+JOB_COUNT: Final = OptionType(
+    "N|auto",
+    f"a whole number from 1 to {MOST_JOBS}, or auto",
+    lambda value: AUTO_JOBS if value == "auto" else _within(int(str(value)), 1, MOST_JOBS),
+)
 SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:8786", _scheduler)
 TRACE_URL: Final = OptionType("TEMPLATE", f"an http or https URL that contains {PLACEHOLDER}", _trace_url)
 TARGET: Final = OptionType("URL|asgi:MODULE:APP", "http://HOST:PORT or asgi:MODULE:APP", _target)

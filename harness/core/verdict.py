@@ -174,6 +174,7 @@ class Results(msgspec.Struct):
         leaks: unset if the run has not measured its stores.
         advisory: the outcomes of all other advisory checks; unset if there are none. Read ``advisories`` instead.
         has_facts: the anomalies have their ``facts``. The files of releases up to 0.5.0 lack this field.
+        crowding: how others crowded the machine during the run, as a clause; unset if that was not measured.
     """
 
     schema_version: int = 1
@@ -202,6 +203,7 @@ class Results(msgspec.Struct):
     leaks: Leaks | msgspec.UnsetType = msgspec.UNSET
     advisory: list[Advisory] | msgspec.UnsetType = msgspec.UNSET
     has_facts: bool = True
+    crowding: str | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts, beginning with the invalid verdicts."""

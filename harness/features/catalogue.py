@@ -10,6 +10,7 @@ from quorumquake.harness.features.backups.feature import Backups
 from quorumquake.harness.features.broken_rules import BrokenRules
 from quorumquake.harness.features.change_feed.feature import FeedWatch
 from quorumquake.harness.features.client_library import ClientLibrary
+from quorumquake.harness.features.crowding import Crowding
 from quorumquake.harness.features.deep.cold_keys import ColdKeys
 from quorumquake.harness.features.deep.feature import Deep
 from quorumquake.harness.features.deep.padding import LongValues, LostValues
@@ -81,6 +82,7 @@ FEATURES: list[type[Feature]] = [
     ExitWatch,
     LibraryBlame,  # after the features that add verdicts
     BrokenRules,  # after LibraryBlame, whose excuses are for anomalies of the history
+    Crowding,  # after all that add verdicts
     Known,  # last, because it may label and accept the anomalies of all others
 ]
 

@@ -53,6 +53,7 @@ class ComparedRun(msgspec.Struct):
         peaks: the most that any store used, as in ``Leaks``. These decide no verdict.
         leaks: the leaks among ``reported``; earlier releases have only these.
         reported: the titles of the findings that are only reported.
+        crowding: as in ``Results``. A crowded run has no measures.
     """
 
     folder: str
@@ -66,6 +67,7 @@ class ComparedRun(msgspec.Struct):
     peaks: dict[str, int] = {}
     leaks: list[str] = []
     reported: list[str] = []
+    crowding: str = ""
 
     def __post_init__(self) -> None:
         """Derive each of the two lists from the other."""

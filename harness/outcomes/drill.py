@@ -99,6 +99,7 @@ class Repeat(msgspec.Struct, frozen=True):
         warnings: whatever else qualifies the verdict, each as a sentence.
         assumed: what a valid verdict assumes or leaves unchecked, each as a phrase. The headline names it.
         further: the other runs of this seed.
+        crowding: how others crowded the machine during one of its runs; empty if they did not.
     """
 
     seed: int
@@ -113,6 +114,7 @@ class Repeat(msgspec.Struct, frozen=True):
     took_s: float = 0.0
     assumed: list[str] = []
     further: list[Repeat] = []
+    crowding: str = ""
 
     @property
     def runs(self) -> list[Repeat]:

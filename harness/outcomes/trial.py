@@ -79,6 +79,7 @@ class RunOutcome(msgspec.Struct):
         warnings: whatever else qualifies the verdict.
         effort: how hard the run has tested; unset if the trial has no run folder.
         drill: only if this is no run, but the verdict on the runs of a drill: its table and its limits.
+        crowding: as in ``Results``.
     """
 
     code: ExitCode
@@ -102,6 +103,7 @@ class RunOutcome(msgspec.Struct):
     warnings: list[RunWarning] | msgspec.UnsetType = msgspec.UNSET
     effort: Effort | msgspec.UnsetType = msgspec.UNSET
     drill: DrillResult | msgspec.UnsetType = msgspec.UNSET
+    crowding: str | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def verdict(self) -> str:

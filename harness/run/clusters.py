@@ -37,6 +37,7 @@ from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import kind_row, needs_disks, needs_setup
+from quorumquake.harness.system.slot import current_slot
 from quorumquake.harness.tested_system import SystemUnderTest, system_of
 from quorumquake.nemesis.name_hints import require_nemeses
 from quorumquake.nemesis.own_faults import OWN
@@ -159,6 +160,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     from quorumquake.cluster.tikv_in_docker import DockerCluster, engine_answers  # noqa: PLC0415 (slow)
 
     def new(servers: DockerOptions) -> DockerCluster:
+        servers = dataclasses.replace(servers, subnet=current_slot().own_subnet(servers.subnet))
         if (say := _ON_ASSUMPTION.get()) and not engine_answers():
             say(ASSUMED)
             return AssumedDockerCluster(servers, options.used_library, options.releases[1:])

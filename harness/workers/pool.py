@@ -29,6 +29,7 @@ from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.time import MICROSECOND, SECOND, RealClock
 from quorumquake.harness.feature import Feature, names_of
 from quorumquake.harness.system.aio import all_of, shield, until_true
+from quorumquake.harness.system.slot import current_slot
 from quorumquake.harness.workers.connection import (
     CLIENT_KILLED,
     HUNG,
@@ -64,7 +65,7 @@ def client_processes(client: str, concurrency: int) -> int:
     takes time from a cluster on the same machine: there is one for two processors at most.
     """
     most = -(-concurrency // PER_WORKER)
-    return most if client == DEFAULT else min(most, max(1, (os.cpu_count() or 1) // 2))
+    return most if client == DEFAULT else min(most, max(1, (os.cpu_count() or 1) // current_slot().jobs // 2))
 
 
 class WorkerPool:

@@ -6,6 +6,7 @@ All functions block, and use only the engine's API. The program passes through a
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import hashlib
 import io
 import secrets
@@ -47,7 +48,7 @@ def inflated_size(engine: Engine, image: str, program: str) -> int:
     Raises:
         EnvironmentFailure: the program cannot be read.
     """
-    with _failing_as(f"{program} of {image} cannot be read"):
+    with _failing_as(f"{program} of {image} cannot be read"), _taking_turns():
         original = engine.call_blocking(engine.api.inspect_image, image)["Id"]
         remembered = cache_folder(_CACHE) / hashlib.sha256(f"{original} {program}".encode()).hexdigest()[:32]
         with contextlib.suppress(OSError, ValueError):
@@ -64,12 +65,12 @@ def inflated_size(engine: Engine, image: str, program: str) -> int:
 def ensure_derived_image(engine: Engine, image: str, program: str) -> str:
     """Return the name of an image like ``image`` whose program has no debug sections; derive it if it is missing.
 
-    If two processes do so at once, both get an equal image. One of these loses its name, and keeps its label.
+    If two users do so at once, both get an equal image. One of these loses its name, and keeps its label.
 
     Raises:
         EnvironmentFailure: it cannot be derived.
     """
-    with _failing_as(f"no image without debug information can be derived from {image}"):
+    with _failing_as(f"no image without debug information can be derived from {image}"), _taking_turns():
         original = engine.call_blocking(engine.api.inspect_image, image)["Id"]
         tag = original.rpartition(":")[2][:12]
         name = f"{REPOSITORY}:{tag}"
@@ -180,6 +181,17 @@ def _temporary_file() -> IO[bytes]:
         folder.mkdir(parents=True, exist_ok=True)
         return tempfile.TemporaryFile(dir=folder)
     return tempfile.TemporaryFile()
+
+
+@contextlib.contextmanager
+def _taking_turns() -> Iterator[None]:
+    """Wait for this user's other processes, so that jobs side by side copy a program only once."""
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(OSError):
+            folder = cache_folder(_CACHE)
+            folder.mkdir(parents=True, exist_ok=True)
+            fcntl.flock(stack.enter_context(folder.with_suffix(".lock").open("w")), fcntl.LOCK_EX)
+        yield
 
 
 def _patient_engine() -> contextlib.closing[Engine]:

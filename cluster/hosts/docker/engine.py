@@ -15,6 +15,8 @@ import requests
 
 from quorumquake.cluster.hosts.tunnels import proxy_variables
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.machine_load import own_containers
+from quorumquake.harness.system.slot import current_slot
 
 T = TypeVar("T")
 
@@ -39,6 +41,7 @@ class Engine:
     """A connection to the engine of ``DOCKER_HOST``, or else of the current context.
 
     Its containers do not get the proxies of ``~/.docker/config.json``, because they talk only to each other. Builds do.
+    They run on the cores of this process's slot.
 
     Attributes:
         api: the low-level client of the Docker SDK. Its functions block, so run them by ``call``.
@@ -58,8 +61,8 @@ class Engine:
         self.version = str(about.get("Version", ""))
         self.kernel = str(about.get("KernelVersion", ""))
         self.architecture = str(about.get("Arch", ""))
-        without_proxy: Any = partial(self.api.create_container, use_config_proxy=False)
-        self.api.create_container = without_proxy
+        in_slot: Any = partial(_create_container, self.api.create_container)
+        self.api.create_container = in_slot
 
     @cached_property
     def info(self) -> dict[str, Any]:
@@ -94,6 +97,14 @@ class Engine:
             raise EnvironmentFailure(f"Docker refuses: {explanation(error)}") from None
         except (docker.errors.DockerException, requests.exceptions.RequestException) as error:
             raise EnvironmentFailure(f"the Docker engine does not answer any more: {_cause(error)}") from None
+
+
+def _create_container(create: Callable[..., dict[str, Any]], *arguments: Any, **options: Any) -> dict[str, Any]:
+    if cores := current_slot().cores:
+        options["host_config"] = {**(options.get("host_config") or {}), "CpusetCpus": ",".join(map(str, cores))}
+    created = create(*arguments, use_config_proxy=False, **options)
+    own_containers.add(created["Id"])
+    return created
 
 
 def _connect() -> docker.APIClient:

@@ -15,8 +15,10 @@ from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.free_memory import FreeMemory
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.memory import GB, MB, Room, amount
+from quorumquake.harness.system.slot import current_slot
 
 PER_NODE: Final = 200 * MB  # without debug information
+PUBLISHED_DEBUG_INFO: Final = 1900 * MB  # in each store of pingcap/tikv:v8.5.8
 _SPARE: Final = 2 * GB  # for the harness, its clients and its check, and for servers that grow
 
 _announced: set[str] = set()  # a campaign creates many clusters in one process
@@ -42,9 +44,14 @@ class MemoryNeed(NamedTuple):
         """Return the need after so many stores have joined."""
         return self._replace(nodes=self.nodes + count, stores=self.stores + count)
 
+    @property
+    def with_harness(self) -> int:
+        """The bytes for all nodes, the harness, and a store that joins."""
+        return self.with_more_stores(1).total + _SPARE
+
     def fits_well(self, room: Room | None) -> bool:
         """Return whether the nodes leave enough for the harness, and for a store that joins."""
-        return room is None or self.with_more_stores(1).total + _SPARE <= room.free
+        return room is None or self.with_harness <= room.free
 
 
 class MemoryPlan:
@@ -117,6 +124,8 @@ class MemoryPlan:
         if self._wish == "drop":
             return "as --debug-info drop asks"
         room = self._free.at_least()
+        if (own := current_slot().memory) and (room is None or own < room.free):  # the other jobs may not have begun
+            room = Room(own, own, "for this job")
         if room is None or need.fits_well(room):
             return ""
         return f"because it takes {amount(need.debug_info)} in each, and only {amount(room.free)} are free {room.where}"

@@ -53,6 +53,7 @@ def repeat_of(seed: int, outcome: RunOutcome, folder: Path) -> Repeat:
         warnings=[*(each.text for each in shown_warnings(outcome)), *map(reported_phrase, outcome.reported or ())],
         took_s=outcome.took_s,
         assumed=[*outcome.assumed, *([f"apart from what is known: {known}"] if known else [])],
+        crowding=outcome.crowding or "",
     )
 
 

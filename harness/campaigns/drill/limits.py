@@ -71,7 +71,7 @@ class DrillLimit(NamedTuple):
         """
         left_out = [each.failure for each in rows if each.state == "skipped" and each.failure not in named]
         failures = [self.failure] if self.failure else [each.failure for each in rows if each.failure not in left_out]
-        by_row = {name: _worst([self._judge_row(row) for row in rows_of(repeats, name)]) for name in failures}
+        by_row = {name: _worst([self._judge_repeat(each, name) for each in repeats]) for name in failures}
         judged = list(by_row.values()) or [_Judged("unknown", "no failure was measured")]
         if self.column == "lost" and not self.failure:  # a transfer can also be lost between two failures
             judged += [self._judge_total(each) for each in repeats]
@@ -85,6 +85,12 @@ class DrillLimit(NamedTuple):
             phrases.append(f"it covers {count(len(failures), 'failure')}{without}")
         verdicts: dict[str, str] = {name: each.verdict for name, each in by_row.items()}
         return LimitOutcome(self.text, self.column, worst.verdict, "; ".join(phrases), verdicts)
+
+    def _judge_repeat(self, repeat: Repeat, failure: str) -> _Judged:
+        judged = _worst([self._judge_row(row) for row in rows_of([repeat], failure)])
+        if judged.verdict == "broken" and repeat.crowding and self.column != "lost":  # all other columns rest on time
+            return judged._replace(verdict="unknown", why=f"{judged.why}, on a crowded machine: {repeat.crowding}")
+        return judged
 
     def _judge_row(self, row: Row) -> _Judged:
         if row.state != "measured":

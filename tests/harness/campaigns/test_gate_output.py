@@ -138,14 +138,14 @@ def test_progress_appears_while_no_run_ends(monkeypatch):
 def test_a_run_is_counted_before_the_next_one_begins(monkeypatch):
     events = []
 
-    def run_all(specs, *_):
-        events.extend(f"begin {name}" for name in specs)
-        return dict.fromkeys(specs, VALID)
+    def carry_out(trial):
+        events.append(f"begin {trial.spec.out}")
+        return VALID
 
-    monkeypatch.setattr(gate, "run_all", run_all)
+    monkeypatch.setattr(gate.RunTrial, "carry_out", carry_out)
     live = live_runs.LiveRuns(2)
     monkeypatch.setattr(live, "end", lambda name, _: events.append(f"end {name}"))
-    specs = dict.fromkeys("ab", spec_of("bank", {"cluster": "docker", "nemesis": ()}, {}))
+    specs = {name: spec_of("bank", {"cluster": "docker", "nemesis": (), "out": name}, {}) for name in "ab"}
     with ThreadPoolExecutor(1) as executor:
         gate._run_round(specs, gate._GateRunner(executor), [], live)
     assert events == ["begin a", "end a", "begin b", "end b"]

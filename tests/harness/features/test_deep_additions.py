@@ -46,7 +46,7 @@ def test_only_a_run_with_time_for_slow_elections_draws_a_long_tick():
 
 def test_each_of_several_seeds_draws_its_own_tick(monkeypatch):
     specs = []
-    monkeypatch.setattr(commands, "run_many", lambda _spec, seeded, *_: specs.extend(seeded) or ExitCode.VALID)
+    monkeypatch.setattr(commands, "run_many", lambda _spec, seeded, *_, **__: specs.extend(seeded) or ExitCode.VALID)
     typed = {"cluster": "docker", "client": "client-go", "deep": True, "time-limit": 180.0}
     unused = dict.fromkeys(("config", "repeat", "junit", "scenario", "save_scenario"))
     commands.run("bank", typed, dry_run=False, seeds=[1, SLOW_SEED], **unused)

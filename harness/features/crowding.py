@@ -1,0 +1,52 @@
+"""Records in ``machine.jsonl`` how much of the machine went to others, and doubts the verdicts that rest on time."""
+
+from __future__ import annotations
+
+import contextlib
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from quorumquake.checkers.crowding import doubt_timed
+from quorumquake.checkers.evidence import merge
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.crowding import MACHINE, crowding_in, watching_machine
+from quorumquake.harness.core.record import UnusableRecord
+from quorumquake.harness.core.time import Clock
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import CheckCase
+from quorumquake.harness.recorded_check import RecordedCheck
+
+
+class Crowding(RecordedCheck):
+    """Watches the machine of a new cluster in Docker, and sets ``Results.crowding``."""
+
+    record = MACHINE
+    amends_early = True
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.docker is not None
+
+    def join(self) -> bool:
+        self._watch = contextlib.ExitStack()
+        return self.run.folder is not None
+
+    def background_task(self, clock: Clock, origin_ns: int) -> None:
+        """Begin to watch. A task would end before the waits that follow the last operation."""
+        writer = self._watch.enter_context(contextlib.closing(self.run.writer(MACHINE)))
+        self._watch.enter_context(watching_machine(writer.add, origin_ns))
+
+    def close(self) -> None:
+        self._watch.close()
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        if case.folder is None or not MACHINE.exists(case.folder, {}):
+            return results
+        try:
+            crowded = [each for each in MACHINE.read(case.folder) if each.crowding()]
+        except UnusableRecord as error:
+            return replace(results, warnings=[*results.warnings, f"Crowding was not judged: {error}."])
+        verdicts = [doubt_timed(each, crowded) for each in results.verdicts]
+        valid = "unknown" if results.valid is False and merge(verdicts) is not False else results.valid
+        return replace(results, valid=valid, verdicts=verdicts, crowding=crowding_in(crowded) or UNSET)

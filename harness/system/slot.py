@@ -1,0 +1,75 @@
+"""A slot: the part of a machine that one of several jobs has to itself.
+
+A worker process enters its slot before its first trial. All its processes, containers and networks then stay in it, so
+no spec or scenario depends on the job that carried it out.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import os
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Generic, NamedTuple, TypeVar
+
+R = TypeVar("R")
+
+FEWEST_CORES: Final = 2  # the deadlines of the checks were tested with no fewer
+
+
+class Slot(NamedTuple):
+    """What a job has. The default is the whole machine.
+
+    Attributes:
+        jobs: how many jobs share the machine.
+        cores: the cores of its containers; empty if they may use all.
+        share: the cores for each job, also if the jobs have none of their own, or a quota allows fewer.
+        is_local: whether these are cores of this machine, so that the harness and its clients use them too.
+        memory: its bytes of the machine's free memory; 0 if that is not known.
+        asked_subnet: the value of ``--subnet``.
+        subnet: the subnet that replaces it.
+        disk: a folder on the disk that all jobs share; empty if that is on another machine.
+    """
+
+    jobs: int = 1
+    cores: tuple[int, ...] = ()
+    share: float = 0.0
+    is_local: bool = True
+    memory: int = 0
+    asked_subnet: str = ""
+    subnet: str = ""
+    disk: str = ""
+
+    def own_subnet(self, asked: str) -> str:
+        """Return the part of ``subnet`` that corresponds to ``asked``, which is ``asked_subnet`` or a half of it."""
+        if not self.subnet:
+            return asked
+        part, whole, own = map(ipaddress.IPv4Network, (asked, self.asked_subnet, self.subnet))
+        return str(list(own.subnets(part.prefixlen - whole.prefixlen))[part[0] != whole[0]])
+
+
+_entered = [Slot()]
+
+
+def current_slot() -> Slot:
+    """Return the slot of this process."""
+    return _entered[0]
+
+
+@dataclass(frozen=True)
+class InSlot(Generic[R]):
+    """A task that moves its process into a slot for good."""
+
+    slot: Slot
+    task: Callable[[], R]
+
+    def __call__(self) -> R:
+        """Enter the slot, and carry out the task."""
+        _entered[0] = self.slot
+        if self.slot.is_local and self.slot.cores:
+            for thread in Path("/proc/self/task").iterdir():  # Linux keeps an affinity for each thread
+                with contextlib.suppress(ProcessLookupError):
+                    os.sched_setaffinity(int(thread.name), self.slot.cores)
+        return self.task()
