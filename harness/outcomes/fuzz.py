@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.anomalies import failing_option
+from quorumquake.checkers.anomalies import failing_option, rests_on_time
 from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.checkers.shipped.programs import resembled_crash
 from quorumquake.checkers.store.programs import CRASH
@@ -46,6 +46,7 @@ class FuzzResult(msgspec.Struct):
         crashes: a sentence for each server that crashed. A crash ends the search. Change it through ``add_crashes``.
         crash_facts: the facts of each of these.
         has_facts: as in ``Results``.
+        crowding: likewise; empty if none was measured. It makes the findings unknown that rest on time.
         failure: any other reason why the search ended early.
         added_settings: this and the next two fields say how the servers' settings differ from the user's files.
         client: the version of client-go.
@@ -101,6 +102,7 @@ class FuzzResult(msgspec.Struct):
     diverged: int = 0
     not_compared: list[str] = []
     crash_facts: list[Facts] = []
+    crowding: str = ""
     has_facts: bool = True
     excuses_base: bool = False
 
@@ -213,6 +215,8 @@ class FuzzResult(msgspec.Struct):
         advisory = {"broken-rules": self.broken_rules, "changes": self.changes}
         for each in self.findings:
             code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
+            if self.crowding and code == ExitCode.ANOMALY and rests_on_time(each.anomaly):
+                code = ExitCode.UNKNOWN
             is_reported = advisory.get(failing_option(each.anomaly), "fail") != "fail"
             is_reported |= self.excuses_base and each.is_of_base
             each.exit_code = ExitCode.VALID if each.known or is_reported else code
@@ -221,6 +225,7 @@ class FuzzResult(msgspec.Struct):
         changes = count(changed, "change") if (changed := sum(each.anomaly == CHANGE for each in new)) else ""
         has_new_crash = any(each.finding.name == CRASH and each.code for each in self.listed())
         of_base = any(each.finding.only_reported and not failing_option(each.finding.name) for each in self.listed())
+        timed = [each.anomaly for each in new if each.exit_code and rests_on_time(each.anomaly) and self.crowding]
         is_cut_short = self.crashes and not is_continued_after_crash
         ends = (  # the worst first
             (has_new_crash, ExitCode.ANOMALY, "Anomaly found: a server crashed"),
@@ -230,6 +235,7 @@ class FuzzResult(msgspec.Struct):
             (self.interrupted, ExitCode.INTERRUPTED, "Interrupted"),
             (is_cut_short, ExitCode.UNKNOWN, "Unknown: a known crash ended the search; avoid it with --without"),
             (client_ended, ExitCode.UNKNOWN, "Unknown: client-go crashed; see client.log"),
+            (timed, ExitCode.UNKNOWN, f"Unknown: {''.join(timed[:1])} on a crowded machine ({self.crowding})"),
             (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
             (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),
             (self.unstable > MOST_UNSTABLE * self.drawn, ExitCode.UNKNOWN, "Unknown: too many programs were unstable"),

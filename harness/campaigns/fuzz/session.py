@@ -40,6 +40,7 @@ from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.crowding import Sample, watching_machine
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.steps import Program, Trace
@@ -107,7 +108,8 @@ class FuzzSession:
         self._folder = folder
         self._result.locate(folder)
         self._folders = FindingFolders(folder, self._result, own_cluster=self._is_ours, keyspace=self._access.keyspace)
-        self.cluster.run(self._carry_out(program))
+        with watching_machine(self._note_crowding) if self._spec.docker else contextlib.nullcontext():
+            self.cluster.run(self._carry_out(program))
         self._update_tally()
         if program is None:
             self._save()
@@ -115,6 +117,9 @@ class FuzzSession:
         write_result(folder, result)
         self._folders.remove_replaced()
         return result
+
+    def _note_crowding(self, sample: Sample) -> None:
+        self._result.crowding = self._result.crowding or sample.crowding()
 
     def _new_cluster(self, lanes: int = 1) -> WatchedCluster:
         cluster = make_cluster(self._spec)

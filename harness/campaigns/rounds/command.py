@@ -14,6 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.harness.campaigns.batch import write_for_ci
+from quorumquake.harness.campaigns.jobs import Demand, side_by_side
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.rounds.aiming import describe_aims
@@ -93,6 +94,10 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
         usable, common = survey(machines, sample)
+        demand = Demand.of_round(round_spec(sample), in_lockstep="against" in tally.given)
+        jobs = side_by_side(usable, demand, options.jobs, limits.trials)
+        if options.dry_run:
+            return ExitCode.VALID
         tally.nemeses = common.nemeses
         tally.set_themes(common.themes)
         on_known_bugs = leave_out_triggers(tally, common.version)
@@ -114,7 +119,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             source = Rounds(
                 folder, tally, options.round_time_s, sample.accepted, corpus, version=common.version, deadline=deadline
             )
-            is_stopped = carry_out(source, usable, limits)
+            is_stopped = carry_out(source, jobs, limits)
         except (EnvironmentFailure, OSError) as error:
             say(describe(error)[0])
             codes.append(ExitCode.ENVIRONMENT)
@@ -175,7 +180,7 @@ def _checked_sample(tally: RoundsTally) -> RoundOrder:
 def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worker], EngineSurvey]:
     """Return a machine for each Docker engine that can plan the sample round, and what all of them offer.
 
-    Two rounds on one engine would need the same subnet, and would slow each other down.
+    Only one machine may divide an engine among its jobs.
 
     Raises:
         QuorumquakeError: no machine can plan the round; this is the error of the first one.
