@@ -63,7 +63,7 @@ def changed_functions(diff: Diff, program: CoverageMap, image: str) -> tuple[Cod
     found: list[CodeFunction] = []
     for file in diff.files:
         for path in candidates.get(file.path, ()):
-            fit = fit_of(file, instances[path])
+            fit = fit_of(file, instances[path], program.rust)
             if fit.wrong and path == file.path:
                 raise UsageError(
                     f"the diff {diff.name} does not fit {image}, which has other code at "

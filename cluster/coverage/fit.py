@@ -14,6 +14,7 @@ from quorumquake.cluster.coverage.mapping import Instance, Span
 from quorumquake.cluster.coverage.rust_names import rust_name
 from quorumquake.harness.core.diffs import ChangedFile
 
+_TIGHT_SINCE: Final = (1, 95)  # older compilers, such as 1.76, may count the space around a piece as part of it
 _TWO_LETTERS: Final = re.compile(r"\w\w")
 _SIGNATURE: Final = re.compile(r"(?:pub(?:\([^)]*\))? |default |const |async |unsafe |extern \S+ )*fn (?:r#)?(\w+)")
 
@@ -25,11 +26,11 @@ class Fit(NamedTuple):
     wrong: list[int]
 
 
-def fit_of(file: ChangedFile, instances: Collection[Instance]) -> Fit:
-    """Compare the instances of a source file with the lines that a diff shows of its new side."""
+def fit_of(file: ChangedFile, instances: Collection[Instance], rust: tuple[int, int]) -> Fit:
+    """Compare the instances of a source file with the new side of a diff. ``rust`` is the version of the compiler."""
     starts = {(min(each.regions), each.symbol) for each in instances}
     spans = {span for each in instances for span in each.regions}
-    results = [result for span in spans for result in _compare_edges(file, span)]
+    results = [result for span in spans for result in _compare_edges(file, span, is_tight=rust >= _TIGHT_SINCE)]
     results += [(span.line, False) for span, symbol in starts if _has_other_name(file, span, symbol)]
     if (length := _length(file)) is not None:
         results += [(span.end_line, False) for span in spans if span.end_line > length]
@@ -45,14 +46,18 @@ def _length(file: ChangedFile) -> int | None:
     return after - 1 if has_context and after not in file.lines else None
 
 
-def _compare_edges(file: ChangedFile, span: Span) -> Iterator[tuple[int, bool]]:
+def _compare_edges(file: ChangedFile, span: Span, *, is_tight: bool) -> Iterator[tuple[int, bool]]:
     # The compiler marks a branch without code by the last character before it, which may end a word.
     is_mark = span.line == span.end_line and span.end_column - span.column <= 1
     edges = [(span.line, span.column, 0)] * (not is_mark) + [(span.end_line, span.end_column, -1)]
     for line, column, inward in edges:
         text = file.lines.get(line)
-        if text is not None and text.isascii():  # compilers differ in how they count other characters
-            yield line, _is_edge(text, column - 1, inward) or (is_mark and text[: span.column - 1].endswith("}"))
+        if text is None or not text.isascii():  # compilers differ in how they count other characters
+            continue
+        if is_tight:
+            yield line, _is_edge(text, column - 1, inward)
+        elif not is_mark:
+            yield line, _is_edge(text, column - 1, 0) or _is_edge(text, column - 1, -1)
 
 
 def _is_edge(text: str, at: int, inward: int) -> bool:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import posixpath
+import re
 import struct
 import zlib
 from collections import Counter
@@ -94,6 +95,7 @@ class CoverageMap:
         counters_at: the position of the counters in each such file. Each has 8 bytes.
         counters: their number.
         paths: the source files of the project that have code, from the root of the project.
+        rust: the version of the compiler; zeros if the program does not name it.
 
     Raises:
         UnreadableCounters: a format is not known.
@@ -103,6 +105,8 @@ class CoverageMap:
         self._section = section
         self._units = dict(_units(section(MAP_SECTION)))
         self.paths = {path for paths in self._units.values() for path in paths if path}
+        rust = re.search(rb"rustc version (\d+)\.(\d+)", section(".comment"))
+        self.rust = (int(rust[1]), int(rust[2])) if rust else (0, 0)
         # Only the first fields of the header and of a record are the same in all versions.
         records = section("__llvm_prf_data")
         magic, version, count, padding, self.counters = _RAW_HEADER.unpack_from(sample)
