@@ -123,6 +123,8 @@ nav:
       - reference/report.md
       - reference/run-folder.md
       - reference/searches.md
+      - reference/pull-requests.md
+      - reference/changed-lines.md
       - reference/programs.md
       - reference/request-programs.md
       - reference/request-trace.md

@@ -24,6 +24,7 @@ _ADVICE: Final = {
     "no fault was verified": _LONGER,
     "never happened": _LONGER,
     "no round has ": _LONGER,
+    "no changed line of": "Raise --time-limit, or test these functions in another way.",
     "in the final phase": "See in the report if the run ended early or the cluster stayed down.",
     "no two transactions overlapped": "Raise --rate or --concurrency.",
     "ran out of time": "Run `quorumquake check` on the folder with a higher --check-timeout.",

@@ -9,7 +9,6 @@ from quorumquake.harness.core.changed_code import ChangedCode, place
 from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.changed_lines import ChangedFunction, ChangedLines
 from quorumquake.reports.first_screen import FirstScreen, some_of
-from quorumquake.reports.text_page import Page
 
 _NOTHING_TO_RUN: Final = "the diff changes no executable line of the server"
 _ON_SCREEN: Final = 3  # functions
@@ -33,15 +32,6 @@ def announcement(code: ChangedCode) -> str:
     return f"the diff has {count(len(lines), 'executable line')} in {count(len(code.functions), 'function')}"
 
 
-def headline_ending(changed: ChangedLines) -> str:
-    """Return what the headline of a search must add, because it decides the verdict; usually nothing."""
-    if not changed.is_untested:
-        return ""
-    return (
-        "; no changed line is known to have run" if changed.lost or changed.why_unmeasured else "; no changed line ran"
-    )
-
-
 def totals(changed: ChangedLines) -> str:
     """Say how many changed lines ran, or why that is not known."""
     if changed.why_unmeasured:
@@ -53,9 +43,18 @@ def totals(changed: ChangedLines) -> str:
 
 
 def changed_facts(changed: ChangedLines) -> dict[str, str]:
-    """Return the facts of a search's overview, by their labels. They name each function that did not run."""
-    facts = {"diff": "; ".join([totals(changed), *_gaps(changed)])}
-    return facts | ({_label(changed): ", ".join(map(_named, changed.not_run))} if changed.not_run else {})
+    """Return the facts of a search's overview, by their labels. They name each line that did not run."""
+    in_part = [
+        f"{_named(each)}, without {missed}"
+        for each in changed.functions
+        if each.has_run and (missed := _missed_lines(each))
+    ]
+    facts = {
+        "diff": "; ".join([totals(changed), *_gaps(changed)]),
+        _label(changed): "; ".join(map(_named, changed.not_run)),
+        "in part": "; ".join(in_part),
+    }
+    return {label: text for label, text in facts.items() if text}
 
 
 def add_changed_lines(screen: FirstScreen, changed: ChangedLines) -> None:
@@ -69,16 +68,6 @@ def add_changed_lines(screen: FirstScreen, changed: ChangedLines) -> None:
         screen.fact(_label(changed), f"{function.name} ({place(function.path.rpartition('/')[2], function.line)})")
     if rest := missed[len(shown) :]:
         screen.fact(_label(changed), some_of([each.name for each in rest]))
-
-
-def add_changed_functions(page: Page, changed: ChangedLines) -> None:
-    """Add the totals to the details, and each function of which a changed line did not run."""
-    page.entry("diff", "; ".join([totals(changed), *_gaps(changed)]))
-    for function in changed.not_run:
-        page.entry(_label(changed), _named(function))
-    for function in changed.functions:
-        if function.has_run and (missed := _missed_lines(function)):
-            page.entry("in part", f"{_named(function)}, without {missed}")
 
 
 def changed_section(changed: ChangedLines) -> ChangedLinesSection:

@@ -15,6 +15,7 @@ from quorumquake.harness.outcomes.known import KnownEntry
 from quorumquake.harness.outcomes.listed import ListedFinding, list_order
 from quorumquake.harness.outcomes.rounds import RoundsFinding, RoundsSummary, SharedTrait
 from quorumquake.harness.outcomes.trial import verdict_counts
+from quorumquake.reports.changed_lines import add_changed_lines, changed_facts
 from quorumquake.reports.findings import add_finding_lines, add_finding_notices, add_known_notices, add_leading_finding
 from quorumquake.reports.first_screen import REST, REST_WITHOUT_REPORT, FirstScreen, fault_totals, some_of
 from quorumquake.reports.search_overview import SearchOverview
@@ -32,11 +33,13 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     ranked = _new_first(summary)
     verdicts = verdict_counts(summary.verdicts, [each.name for each in ranked if each.code == ExitCode.ANOMALY])
     headline = f"{count(summary.rounds, 'round')} in Docker: {verdicts}" if summary.rounds else "No round has ended"
+    if summary.rounds and summary.blind and summary.exit_code == ExitCode.UNKNOWN:
+        headline += ", but the search is unknown"
     findings = [each.listed() for each in summary.findings] + [_accepted(each) for each in summary.known if each.covers]
     findings += [
         ListedFinding(Finding(UNKNOWN, each, each), ExitCode.UNKNOWN, "in the search") for each in summary.blind
     ]
-    facts = _of_pull_request(summary)
+    facts = _of_pull_request(summary) | (changed_facts(summary.changed_lines) if summary.changed_lines else {})
     if total_s := summary.testing_s + summary.overhead_s:
         share = f"{summary.overhead_s / total_s:.0%}"
         facts["time"] = f"{length(round(total_s * SECOND))}, of which {share} for starting, stopping and checking"
@@ -52,7 +55,16 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     known = [_totals(each) for each in summary.known]
     notes = [*_known_notes(summary), *(("shared", _shared_words(each)) for each in ranked if each.shared)]
     return SearchOverview(
-        summary.folder, summary.seed, headline, summary.exit_code, findings, facts, known, summary.progress, notes
+        summary.folder,
+        summary.seed,
+        headline,
+        summary.exit_code,
+        findings,
+        facts,
+        known,
+        summary.progress,
+        notes,
+        summary.changed_lines,
     )
 
 
@@ -124,6 +136,8 @@ def _in_short(summary: RoundsSummary) -> str:
             screen.fact(name, text)
         screen.optional("progress", trend(summary.progress) if summary.progress else "")
         screen.optional("rules", _rule_totals(summary) if summary.messages else "")
+    if summary.changed_lines:
+        add_changed_lines(screen, summary.changed_lines)
     screen.fact("not tested", _untried(summary))
     screen.fact("not tested", some_of(summary.untested))
     if summary.left_out:
@@ -150,6 +164,8 @@ def _in_full(summary: RoundsSummary) -> str:
         page.entry(name, text)
     if summary.progress:
         page.entry("progress", trend(summary.progress))
+    if summary.lcov:
+        page.verbatim("lcov", summary.lcov)
     if summary.report:
         page.verbatim("report", summary.report)
     page.verbatim("continue", _resume_command(summary))

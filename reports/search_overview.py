@@ -12,9 +12,11 @@ from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, describe
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.run_folder import REPORT, write_whole
+from quorumquake.harness.outcomes.changed_lines import ChangedLines
 from quorumquake.harness.outcomes.listed import ListedFinding, new_first
 from quorumquake.harness.outcomes.rounds import RoundProgress
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.reports.changed_lines import changed_section
 from quorumquake.reports.console import say
 from quorumquake.reports.html import render_page
 from quorumquake.reports.index import INDEX, find_runs, write_index
@@ -30,6 +32,7 @@ class SearchOverview(NamedTuple):
         known: the entries of ``--known``, with what they have accepted in all trials.
         progress: the rounds of a search on real servers.
         notes: further paragraphs for the page, each with a label.
+        changed_lines: what the rounds have run of ``--diff``.
     """
 
     folder: str
@@ -41,6 +44,7 @@ class SearchOverview(NamedTuple):
     known: Sequence[AcceptedAnomaly] = ()
     progress: Sequence[RoundProgress] = ()
     notes: Sequence[tuple[str, str]] = ()
+    changed_lines: ChangedLines | None = None
 
     def outcomes(self) -> dict[str, RunOutcome]:
         """Return tests for CI: one for each finding that fails the search, and ``explore`` for the search itself."""
@@ -69,8 +73,16 @@ class SearchOverview(NamedTuple):
         """Return the page for the folder of the search. ``index`` is the address of its runs' index, if it has one."""
         findings = [(each, self._link_to(each)) for each in new_first(self.findings)]
         progress = progress_section(self.progress) if self.progress else None
+        changed = self.changed_lines and changed_section(self.changed_lines)
         return render_page(
-            "search", self.headline, self.code, search=self, findings=findings, index=index, progress=progress
+            "search",
+            self.headline,
+            self.code,
+            search=self,
+            findings=findings,
+            index=index,
+            progress=progress,
+            changed=changed,
         )
 
     def _link_to(self, finding: ListedFinding) -> str:

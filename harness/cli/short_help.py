@@ -64,7 +64,7 @@ SHORT_HELP: Final = {
     "explore": ShortHelp(
         (
             "explore --cluster docker --version v8.5.8 --only-new",
-            "explore --kv-binary ./tikv-server --against ./base --diff pr.diff",
+            "explore --kv-binary ./tikv-server --against ./base --diff FILE",
             "explore bank --bug rollback-ignored --until-found",
         ),
         (

@@ -11,7 +11,6 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.core.changed_code import ChangedCode, LineCounts, place
-from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import escaped
 from quorumquake.harness.history.run_folder import write_whole
 
@@ -62,10 +61,6 @@ class ChangedLines(msgspec.Struct, frozen=True):
         """The changed functions that no collected counter has seen. They never ran, unless counters were ``lost``."""
         return [each for each in self.functions if not each.has_run]
 
-    def exit_code(self, of_rounds: ExitCode) -> ExitCode:
-        """Return the exit code of the search: one that has tested nothing of its diff does not pass."""
-        return ExitCode.UNKNOWN if of_rounds == ExitCode.VALID and self.is_untested else of_rounds
-
 
 def changed_lines(code: ChangedCode, rounds: Iterable[LineCounts | None]) -> ChangedLines:
     """Add up the counts of all rounds. None stands for a round whose counts are not known."""
@@ -82,7 +77,9 @@ def changed_lines(code: ChangedCode, rounds: Iterable[LineCounts | None]) -> Cha
     if not places:
         return ChangedLines(why_unmeasured=code.why_unmeasured, without_counters=code.without_counters)
     if not stores:
-        return ChangedLines(len(places), 0, (), "no store gave its counters", lost, code.without_counters)
+        return ChangedLines(
+            len(places), 0, (), "no round with a verdict gave its counters", lost, code.without_counters
+        )
     functions = tuple(
         ChangedFunction(
             each.name,

@@ -10,11 +10,14 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import Recognition, link_label
 from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.outcomes.changed_lines import ChangedLines
 from quorumquake.harness.outcomes.known import KnownEntry
 from quorumquake.harness.outcomes.listed import ListedFinding
 
 NO_RULE_CHECKED: Final = "no round has checked a rule, although --broken-rules fail depends on that"
 NOT_COMPARED: Final = "no round has compared the build with that of --against"
+NOT_RUN: Final = "no changed line of --diff ran"
+NOT_SEEN: Final = "no changed line of --diff is known to have run"
 
 
 class RoundProgress(msgspec.Struct, frozen=True):
@@ -123,6 +126,7 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         blind: why the search is at best unknown, whatever its rounds say.
         against: the other build, as the user named it. ``lockstep_rounds`` counts the rounds that have compared it.
         aimed: the number of rounds for each component that ``--diff`` changes.
+        changed_lines: what they have run of that diff. ``lcov`` is the path of the file with these lines, or empty.
     """
 
     folder: str
@@ -150,3 +154,5 @@ class RoundsSummary(msgspec.Struct, frozen=True):
     against: str = ""
     lockstep_rounds: int = 0
     aimed: dict[str, int] = {}
+    changed_lines: ChangedLines | None = None
+    lcov: str = ""

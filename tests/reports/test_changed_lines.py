@@ -1,13 +1,12 @@
-"""The verdict on the changed lines, and what the screen, the page and the lcov file say."""
+"""What the screen, the page and the lcov file say of the changed lines."""
 
 import pytest
 
 from quorumquake.harness.core.changed_code import ChangedCode, CodeFunction, CodeLine, LineCounts
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.outcomes.changed_lines import changed_lines, write_lcov
-from quorumquake.reports.changed_lines import add_changed_functions, add_changed_lines, changed_section, headline_ending
+from quorumquake.reports.changed_lines import add_changed_lines, changed_facts, changed_section
 from quorumquake.reports.first_screen import COLUMNS, FirstScreen
-from quorumquake.reports.text_page import Page
 
 PATH = "components/cdc/src/delegate.rs"
 NAMES = [f"Delegate::sink_{letter}" for letter in "abcdef"]
@@ -23,34 +22,18 @@ RAN = LineCounts({f"{PATH}:11": 2}, {f"{PATH}:10": 2}, stores=3)
 
 
 def words(changed):
-    screen, page = FirstScreen("1 round" + headline_ending(changed), ExitCode.UNKNOWN), Page()
+    screen = FirstScreen("1 round", ExitCode.UNKNOWN)
     add_changed_lines(screen, changed)
-    short = screen.text()
-    assert max(map(len, short.splitlines())) <= COLUMNS
-    add_changed_functions(page, changed)
-    return f"{short}\n{page.text()}\n{changed_section(changed)}"
-
-
-@pytest.mark.parametrize(
-    ("code", "rounds", "expected"),
-    [
-        (CODE, [ENTERED], ExitCode.UNKNOWN),
-        (CODE, [ENTERED, RAN], ExitCode.VALID),
-        (CODE, [LineCounts(lost=3)], ExitCode.UNKNOWN),
-        (ChangedCode("kv:1"), [None], ExitCode.VALID),
-        (ChangedCode("kv:1", why_unmeasured="it has no counters"), [None], ExitCode.VALID),
-    ],
-)
-def test_a_search_passes_only_if_a_changed_line_ran_or_none_can_be_measured(code, rounds, expected):
-    changed = changed_lines(code, rounds)
-    assert (changed.exit_code(ExitCode.VALID), changed.exit_code(ExitCode.ANOMALY)) == (expected, ExitCode.ANOMALY)
-    assert code.why_unmeasured in words(changed)
+    assert max(map(len, screen.text().splitlines())) <= COLUMNS
+    return f"{screen.text()}\n{changed_facts(changed)}\n{changed_section(changed)}"
 
 
 def test_each_function_that_never_ran_is_named():
     changed = changed_lines(CODE, [ENTERED])
     assert [each.name for each in changed.not_run] == NAMES[1:]
-    assert all(f"never ran:  {name} ({PATH}:" in words(changed) for name in NAMES[1:])
+    facts = changed_facts(changed)
+    assert all(f"{name} ({PATH}:" in facts["never ran"] for name in NAMES[1:])
+    assert facts["in part"] == f"{NAMES[0]} ({PATH}:10), without lines 11-12"
 
 
 @pytest.mark.parametrize("rounds", [[ENTERED, None], [RAN, LineCounts(stores=2, lost=1)], [LineCounts(lost=3)]])

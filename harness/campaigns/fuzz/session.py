@@ -239,7 +239,7 @@ class FuzzSession:
         say(f"{breakdown.describe()}; looking for the program on new clusters")
         found_s = round(self._search.age_s, 1)
         trials, suspects, what = self._trials(breakdown), self._watched.suspects, "crash" if breakdown.crash else "hang"
-        shrink_s = self._time_to_shrink(breakdown)
+        shrink_s = self._time_to_shrink(breakdown) if shrinks else math.inf
         finding = await trials.seek(
             suspects, self._say_progress, lambda: self._stop.requested, shrinks=shrinks, shrink_s=shrink_s
         )

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.rounds.choices import SMALL_LIMITS, beyond_driver, possible_workloads
 from quorumquake.harness.campaigns.rounds.components import Aim, Component, component_of, components_of
+from quorumquake.harness.campaigns.rounds.guide import Guide
 from quorumquake.harness.campaigns.rounds.length import SHORTEST_S
 from quorumquake.harness.campaigns.rounds.sort import Sort, Turn
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
@@ -96,7 +97,9 @@ def _nearest(sort: Sort, turn: Turn, aim: Aim) -> Recipe:
     def candidate(number: int) -> Recipe:
         stream = streams(sort.name, turn.drawn, number)
         drawn = stream.below(_ANY_THEME) if aim.themes else turn.drawn
-        return sort.draw(dataclasses.replace(turn, stream=stream, drawn=drawn))
+        # The guide shuns what earlier rounds had. So the later candidates, which lose a tie, are drawn without it.
+        guide = turn.guide if number < _CANDIDATES // 2 else Guide(())
+        return sort.draw(dataclasses.replace(turn, stream=stream, drawn=drawn, guide=guide))
 
     fit = partial(_fit, aim=aim, wants_failpoints=turn.stream.chance(1, 2))
     return max(map(candidate, range(_CANDIDATES)), key=fit)

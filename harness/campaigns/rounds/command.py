@@ -17,17 +17,20 @@ from quorumquake.harness.campaigns.batch import write_for_ci
 from quorumquake.harness.campaigns.jobs import Demand, side_by_side
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
-from quorumquake.harness.campaigns.rounds.aiming import describe_aims
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
-from quorumquake.harness.campaigns.rounds.choices import SMALL_LIMITS
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
 from quorumquake.harness.campaigns.rounds.deep_run import round_spec
 from quorumquake.harness.campaigns.rounds.draw import draw_sample
 from quorumquake.harness.campaigns.rounds.left_out import leave_out_triggers
 from quorumquake.harness.campaigns.rounds.length import next_length_s
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.pull_request import (
+    add_diff,
+    describe_diff,
+    require_single_requests,
+    written_lcov,
+)
 from quorumquake.harness.campaigns.rounds.release import oldest
-from quorumquake.harness.campaigns.rounds.sort import leaves_load_open
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.survey import EngineSurvey, survey_engine
@@ -39,7 +42,7 @@ from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS,
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import SIM
 from quorumquake.harness.config.options import RUN
-from quorumquake.harness.core.diffs import read_diff
+from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import (
     EnvironmentFailure,
     ExitCode,
@@ -88,17 +91,17 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         else:
             given = {name: value for name, value in typed.items() if name in FIXED_IN_ROUNDS}
             tally = RoundsTally(typed.get("seed", secrets.randbits(32)), workload, given)
-        _require_single_requests(tally)
-        _add_diff(tally, options.diff, folder)
+        require_single_requests(tally)
+        add_diff(tally, options.diff, folder)
         sample = _checked_sample(tally)
         corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
-        usable, common = survey(machines, sample)
+        usable, common = survey(machines, sample, tally.diff)
         demand = Demand.of_round(round_spec(sample), in_lockstep="against" in tally.given)
         jobs = side_by_side(usable, demand, options.jobs, limits.trials)
         if options.dry_run:
             return ExitCode.VALID
-        tally.nemeses = common.nemeses
+        tally.nemeses, tally.changed_code = common.nemeses, common.changed_code
         tally.set_themes(common.themes)
         on_known_bugs = leave_out_triggers(tally, common.version)
         if folder is None:
@@ -107,9 +110,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         write_tally(folder, tally)
         say(f"exploring on {count(len(usable), 'Docker engine')}, seed {tally.seed}, recording to {folder}")
         say(f"drawing from {planned_faults(tally.nemeses, details=options.details)}")
-        if tally.diff:
-            say(describe_aims(tally.diff))
-        for sentence in on_known_bugs:
+        for sentence in (*describe_diff(tally), *on_known_bugs):
             say(sentence)
         if corpus:
             say(f"the corpus {options.corpus} has {count(len(corpus.rounds), 'round')} of earlier searches")
@@ -132,7 +133,9 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
 
 def _present(summary: RoundsSummary, options: ExploreOptions, junit_file: Path | None) -> ExitCode:
     """Write the page of a search, print its result, and return the exit code."""
-    summary = msgspec.structs.replace(summary, report=write_search_page(rounds_overview(summary)))
+    summary = msgspec.structs.replace(
+        summary, lcov=written_lcov(summary), report=write_search_page(rounds_overview(summary))
+    )
     show(as_json(summary) if options.format == "json" else rounds_text(summary, details=options.details))
     return write_for_ci(rounds_overview(summary).outcomes(), junit_file, summary.exit_code)
 
@@ -141,26 +144,6 @@ def limits_of(options: ExploreOptions) -> Limits:
     """Return the limits of a search on real servers."""
     usual_limit_s = math.inf if options.runs or options.until_found else _TIME_LIMIT_S
     return Limits(options.runs or math.inf, options.time_limit_s or usual_limit_s, options.until_found)
-
-
-def _require_single_requests(tally: RoundsTally) -> None:
-    """Raise a UsageError if the search has options of lockstep, and no round could use them."""
-    if "against" not in tally.lockstep:
-        if tally.lockstep:
-            raise UsageError("--changes needs --against")
-        return
-    others = [f"--{name}" for name in tally.given_to_all if name == SMALL_LIMITS or not leaves_load_open({name: True})]
-    if obstacle := tally.workload or next(iter(others), ""):
-        raise UsageError(f"--against needs rounds of single requests, and {obstacle} rules them out: omit one of them")
-
-
-def _add_diff(tally: RoundsTally, file: str, resumed: Path | None) -> None:
-    """Put the diff into the tally of a new search. Raise a UsageError if a continued one had another."""
-    diff = read_diff(Path(file)) if file else None
-    if not resumed:
-        tally.diff = diff
-    elif diff and diff.files != (tally.diff and tally.diff.files):
-        raise UsageError(f"--diff differs from the search in {resumed}: omit it, or begin a new search")
 
 
 def _checked_sample(tally: RoundsTally) -> RoundOrder:
@@ -177,7 +160,7 @@ def _checked_sample(tally: RoundsTally) -> RoundOrder:
     return sample
 
 
-def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worker], EngineSurvey]:
+def survey(candidates: Sequence[Worker], sample: RoundOrder, diff: Diff | None) -> tuple[list[Worker], EngineSurvey]:
     """Return a machine for each Docker engine that can plan the sample round, and what all of them offer.
 
     Only one machine may divide an engine among its jobs.
@@ -188,7 +171,7 @@ def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worke
     by_engine: dict[str, Worker] = {}
     surveys: list[EngineSurvey] = []
     errors: list[Exception] = []
-    for machine, future in [(each, each.submit(partial(survey_engine, sample))) for each in candidates]:
+    for machine, future in [(each, each.submit(partial(survey_engine, sample, diff))) for each in candidates]:
         try:
             found = machine.result(future)
         except (QuorumquakeError, ImportError, OSError) as error:
@@ -207,7 +190,9 @@ def survey(candidates: Sequence[Worker], sample: RoundOrder) -> tuple[list[Worke
     nemeses = _in_all([each.nemeses for each in surveys])
     themes = {sort: _in_all([each.themes.get(sort, ()) for each in surveys]) for sort in surveys[0].themes}
     version = oldest(each.version for each in surveys)
-    return list(by_engine.values()), EngineSurvey("", nemeses, themes=themes, version=version)
+    return list(by_engine.values()), EngineSurvey(
+        "", nemeses, themes=themes, version=version, changed_code=surveys[0].changed_code
+    )
 
 
 def _in_all(offers: Sequence[Sequence[str]]) -> tuple[str, ...]:

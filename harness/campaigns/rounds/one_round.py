@@ -13,6 +13,7 @@ from pathlib import Path
 
 import msgspec
 
+from quorumquake.cluster.counted_docker import counting
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.order import RoundOrder, failed_round, folder_in
 from quorumquake.harness.campaigns.rounds.states import recorded_states
@@ -36,10 +37,12 @@ def run_round(order: RoundOrder) -> RoundResult:
     """
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix=f"round{order.number}-", dir=order.scratch) as scratch:
-        try:
-            ended = sort_of(order.recipe).run(order, scratch)
-        except Exception as error:  # noqa: BLE001 (the other rounds go on)
-            ended = failed_round(order, error, scratch)
+        with counting(order.changed_code) as counts:
+            try:
+                ended = sort_of(order.recipe).run(order, scratch)
+            except Exception as error:  # noqa: BLE001 (the other rounds go on)
+                ended = failed_round(order, error, scratch)
+        ended.line_counts = counts if counts.stores or counts.lost else None
         folder = folder_in(scratch)
         if folder:
             _add_recorded_states(ended, folder)

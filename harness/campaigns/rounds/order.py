@@ -14,6 +14,7 @@ from quorumquake.harness.campaigns.rounds.groups import Key
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round
 from quorumquake.harness.check.findings import failure_finding
 from quorumquake.harness.config.command_options import OF_RULES
+from quorumquake.harness.core.changed_code import ChangedCode
 from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.core.known import KnownAnomaly
 
@@ -31,6 +32,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
         left_s: the time until the search must end.
         lockstep: ``--against`` and ``--changes``, which ``given`` lacks.
         shrink_s: the time that the search has left for shrinking.
+        changed_code: the lines of ``--diff`` that the stores count.
     """
 
     number: int
@@ -44,6 +46,7 @@ class RoundOrder(msgspec.Struct, frozen=True):
     left_s: float = math.inf
     lockstep: Mapping[str, Any] = {}
     shrink_s: float = 0.0
+    changed_code: ChangedCode | None = None
 
     def without_rules(self) -> RoundOrder:
         """Return the order without the options of the rules, which need a record of the messages between the stores."""

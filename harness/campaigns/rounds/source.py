@@ -97,6 +97,7 @@ class Rounds(Source[RoundResult]):
         order = RoundOrder(tally.drawn, recipe, length_s, given, self._accepted, scratch, groups, self._version)
         order = replace(order, length_s=sort.length_s(order), left_s=left_s, lockstep=tally.lockstep)
         order = replace(order, shrink_s=0 if running else saved_for_shrinking_s(tally.rounds))
+        order = replace(order, changed_code=tally.changed_code)
         self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
         self._drawn += 1
         where = f" on {worker.address}" if worker.address else ""

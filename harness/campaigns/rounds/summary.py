@@ -23,10 +23,13 @@ from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.steps import Program
 from quorumquake.harness.history.run_folder import REPORT, read_if_sound
+from quorumquake.harness.outcomes.changed_lines import ChangedLines, changed_lines
 from quorumquake.harness.outcomes.known import entries_of
 from quorumquake.harness.outcomes.rounds import (
     NO_RULE_CHECKED,
     NOT_COMPARED,
+    NOT_RUN,
+    NOT_SEEN,
     RoundProgress,
     RoundsFinding,
     RoundsSummary,
@@ -60,7 +63,15 @@ def why_blind(tally: RoundsTally) -> list[str]:
         reasons.append(NO_RULE_CHECKED)
     if tally.lockstep and not _in_lockstep(tally):
         reasons.append(NOT_COMPARED)
+    if (changed := _changed_lines(tally)) and changed.is_untested:
+        reasons.append(NOT_SEEN if changed.lost or changed.why_unmeasured else NOT_RUN)
     return reasons
+
+
+def _changed_lines(tally: RoundsTally) -> ChangedLines | None:
+    """Add up the counts of the rounds with a verdict, because nothing has judged what the others ran."""
+    counts = [each.line_counts for each in tally.rounds if each.has_verdict]
+    return tally.changed_code and changed_lines(tally.changed_code, counts)
 
 
 def _in_lockstep(tally: RoundsTally) -> int:
@@ -105,6 +116,7 @@ def summarise_search(
         against=tally.lockstep.get("against", ""),
         lockstep_rounds=_in_lockstep(tally) if tally.lockstep else 0,
         aimed=dict(Counter(each.recipe.component for each in rounds if each.recipe.component)),
+        changed_lines=_changed_lines(tally),
         untried=[sort.title for sort in untried_sorts(tally, version)],
     )
 

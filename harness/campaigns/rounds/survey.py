@@ -8,6 +8,7 @@ from functools import partial
 
 import msgspec
 
+from quorumquake.cluster.counted_docker import find_changed_code
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import ensure_images, has_image, run_once
@@ -21,6 +22,8 @@ from quorumquake.harness.campaigns.rounds.deep_run import round_spec
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.ruled_out import describe_ruled_out
 from quorumquake.harness.config.docker_options import DockerOptions
+from quorumquake.harness.core.changed_code import ChangedCode
+from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.plan import plan_run
@@ -38,6 +41,7 @@ class EngineSurvey(msgspec.Struct, frozen=True):
         notes: sentences for the user on the other nemeses, and on the configuration of the stores.
         themes: by the name of each sort, its themes that work there.
         version: the version that its image of TiKV reports.
+        changed_code: the executable part of the diff in that image.
     """
 
     engine: str
@@ -45,13 +49,14 @@ class EngineSurvey(msgspec.Struct, frozen=True):
     notes: tuple[str, ...] = ()
     themes: dict[str, tuple[str, ...]] = {}
     version: str = ""
+    changed_code: ChangedCode | None = None
 
 
-def survey_engine(sample: RoundOrder) -> EngineSurvey:
+def survey_engine(sample: RoundOrder, diff: Diff | None = None) -> EngineSurvey:
     """Plan a sample round without starting it, and find out which nemeses this machine's Docker engine supports.
 
     Raises:
-        UsageError: the options do not fit together.
+        UsageError: the options do not fit together, or the diff does not fit the build.
         EnvironmentFailure: no engine answers, or the engine lacks a nemesis that the user has named.
     """
     spec = round_spec(sample)
@@ -79,7 +84,8 @@ def survey_engine(sample: RoundOrder) -> EngineSurvey:
     offers = {sort.name: sort.offer(msgspec.structs.replace(sample, version=version), plan, nemeses) for sort in SORTS}
     notes += [note for each in offers.values() for note in each.notes]
     themes = {name: each.themes for name, each in offers.items() if each.themes}
-    return EngineSurvey(engine_id, nemeses, tuple(notes), themes, version)
+    changed_code = diff and find_changed_code(diff, f"{spec.docker.kv_image}:{spec.docker.version}")
+    return EngineSurvey(engine_id, nemeses, tuple(notes), themes, version, changed_code)
 
 
 async def _ask_version(engine: Engine, servers: DockerOptions) -> str:

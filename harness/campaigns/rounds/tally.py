@@ -9,6 +9,7 @@ import msgspec
 from quorumquake.harness.campaigns.rounds.older_tallies import TallyBySort, sort_of_older_round
 from quorumquake.harness.campaigns.tally import Count
 from quorumquake.harness.config.command_options import OF_LOCKSTEP
+from quorumquake.harness.core.changed_code import ChangedCode, LineCounts
 from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
@@ -81,6 +82,7 @@ class Round(msgspec.Struct):
         has_failpoints: whether its stores were built with failpoints.
         is_first_on_machine: no round had tested on its machine since the search began or resumed. So its overhead may
             include builds and pulls.
+        line_counts: how often its stores ran the lines of ``--diff``; None if they did not count.
     """
 
     number: int
@@ -100,6 +102,7 @@ class Round(msgspec.Struct):
     states: list[str] = []
     has_failpoints: bool = False
     is_first_on_machine: bool = False
+    line_counts: LineCounts | None = None
 
     def __post_init__(self) -> None:
         """Name the sort of a round from an older tally."""
@@ -120,7 +123,7 @@ class RoundsTally(TallyBySort):
     Attributes:
         nemeses: the nemeses from which the search drew last.
         left_out: the triggers of known bugs that the search does not draw.
-        diff: that of ``--diff``.
+        diff: that of ``--diff``. ``changed_code`` is its executable part in the build that the search tested last.
     """
 
     rounds: list[Round] = msgspec.field(default_factory=list)
@@ -130,6 +133,7 @@ class RoundsTally(TallyBySort):
     left_out: list[LeftOut] = msgspec.field(default_factory=list)
     has_facts: bool = True
     diff: Diff | None = None
+    changed_code: ChangedCode | None = None
 
     @property
     def given_to_all(self) -> dict[str, Any]:

@@ -223,7 +223,9 @@ def test_a_stuck_call_is_a_finding_only_if_it_shows_again(monkeypatch, is_repeat
         return replace(trace, outcomes=tuple(outcomes))
 
     tally = new_tally()
-    search = FuzzSearch(lambda programs: list(map(run_one, programs)), lambda: False, print, lambda _: None, tally)
+    search = FuzzSearch(
+        lambda programs: list(map(run_one, programs)), lambda: False, print, lambda _: None, tally, policy=PATIENT
+    )
     if is_search:
         monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.search.draw_programs", lambda *_: [program])
         search.explore(0)

@@ -82,7 +82,7 @@ def test_a_bug_that_only_resembles_it_is_shrunk_and_counts(searched, store, is_r
 
 
 def test_a_proven_bug_that_counts_is_shrunk_once(searched):
-    once = searched([KNOWN], ShrinkPolicy())[1]
+    once = searched([min(KNOWN, KNOWN_TOO, key=lambda each: each.count(";"))], ShrinkPolicy())[1]
     tally, further = searched([KNOWN, KNOWN_TOO], ShrinkPolicy())
     assert (further, signatures(tally), tally.result.exit_code) == (once, ["TiKV [get]"], ExitCode.ANOMALY)
 

@@ -304,17 +304,17 @@ def test_a_search_goes_on_without_a_broken_machine_unless_it_is_the_last(tmp_pat
 
 
 def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
-    def no_engine(order):
+    def no_engine(*_):
         raise EnvironmentFailure("no engine")
 
     themes = {"outage": ("frozen", "dead")}
-    first, twin = (Scripted(lambda _: EngineSurvey("a", ("kill", "clock"), (), themes, "8.5.7")) for _ in range(2))
-    other = Scripted(lambda _: EngineSurvey("b", ("kill", "pause"), (), {"outage": ("dead", "full")}, "8.5.4"))
-    machines, common = survey([Scripted(no_engine), first, twin, other], None)
+    first, twin = (Scripted(lambda *_: EngineSurvey("a", ("kill", "clock"), (), themes, "8.5.7")) for _ in range(2))
+    other = Scripted(lambda *_: EngineSurvey("b", ("kill", "pause"), (), {"outage": ("dead", "full")}, "8.5.4"))
+    machines, common = survey([Scripted(no_engine), first, twin, other], None, None)
     assert (machines, common.nemeses, common.version) == ([first, other], ("kill",), "8.5.4")
     assert common.themes == {"outage": ("dead",)}
     with pytest.raises(EnvironmentFailure, match="no engine"):
-        survey([Scripted(no_engine)], None)
+        survey([Scripted(no_engine)], None, None)
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,170 @@
+"""A search with ``--diff`` and ``--against``: which rounds it draws, and when it must not pass."""
+
+from fnmatch import fnmatchcase
+
+import pytest
+from msgspec.structs import replace
+
+from quorumquake.harness.campaigns.loop import Limits, carry_out
+from quorumquake.harness.campaigns.rounds.catalogue import sort_of
+from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
+from quorumquake.harness.campaigns.rounds.components import COMPONENTS, component_of
+from quorumquake.harness.campaigns.rounds.one_round import RoundResult
+from quorumquake.harness.campaigns.rounds.pull_request import add_diff, require_single_requests, written_lcov
+from quorumquake.harness.campaigns.rounds.source import Rounds
+from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.campaigns.tally import read_tally
+from quorumquake.harness.core.changed_code import ChangedCode, CodeFunction, CodeLine, LineCounts
+from quorumquake.harness.core.diffs import parse_diff
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.nemesis.failpoint_faults import FailpointDelay
+from quorumquake.nemesis.registry import FAILPOINTS, NEMESES
+from quorumquake.reports.rounds import rounds_overview, rounds_text
+from quorumquake.workloads.parts.registry import WORKLOADS
+from tests.support.scripted_worker import Scripted
+
+FEED = "components/cdc/src/delegate.rs"
+CODE = ChangedCode("kv:1", (CodeFunction("Delegate::sink", FEED, 10, {}, (CodeLine(11, ()),)),))
+RAN, IDLE = LineCounts({f"{FEED}:11": 2}, stores=3), LineCounts(stores=3)
+
+
+def text_of(*paths):
+    return "".join(f"--- a/{path}\n+++ b/{path}\n@@ -1 +1 @@\n-a();\n+b();\n" for path in paths)
+
+
+def orders_of(folder, rounds, *paths, given=None, nemeses=()):
+    """Return the orders of a search whose rounds are all valid."""
+    orders = []
+
+    def answer(order):
+        orders.append(order)
+        return RoundResult(Round(order.number, order.recipe, ExitCode.VALID, testing_s=90))
+
+    tally = RoundsTally(1, None, given or {}, nemeses=(*usual_nemeses(), *nemeses))
+    tally.diff = parse_diff(text_of(*paths), "pr.diff") if paths else None
+    carry_out(Rounds(folder, tally, 90, ()), [Scripted(answer)], Limits(rounds))
+    assert read_tally(folder, RoundsTally).diff == tally.diff
+    return orders
+
+
+@pytest.mark.parametrize(
+    ("path", "name"),
+    [
+        (FEED, "the change feed"),
+        (f"tikv/{FEED}", "the change feed"),
+        ("src/storage/txn/commands/compare_and_swap.rs", "raw keys"),
+        ("src/storage/txn/actions/prewrite.rs", "transactions"),
+        ("components/raftstore/src/store/worker/read.rs", "leases and replica reads"),
+        ("components/raftstore/src/coprocessor/mod.rs", "raftstore"),
+        ("components/cdc/tests/failpoints/test_resolve.rs", None),
+        ("components/cdc/Cargo.toml", None),
+        ("components/encryption/src/config/mod.rs", None),
+    ],
+)
+def test_a_path_names_its_component(path, name):
+    assert getattr(component_of(path), "name", None) == name
+
+
+@pytest.mark.parametrize("component", COMPONENTS, ids=lambda each: each.name)
+def test_the_table_names_only_what_exists(component):
+    assert all(component_of(f"{path}x/src/a.rs") == component for path in component.paths)
+    assert [
+        each for each in component.failpoints if not any(fnmatchcase(it, each) for it in FailpointDelay.allowed)
+    ] == []
+    for aim in component.aims:
+        assert sort_of(Recipe("", 0, sort=aim.sort)).name == aim.sort
+        assert set(aim.nemeses) <= set(NEMESES)
+        assert set(aim.workloads) <= set(WORKLOADS)
+
+
+def test_a_quarter_of_the_rounds_stays_general_and_the_components_share_the_rest(tmp_path):
+    orders = orders_of(tmp_path, 16, FEED, "src/storage/txn/scheduler.rs", "README.md")
+    aimed = [each.recipe.component for each in orders]
+    assert [aimed.count(each) for each in ("", "the change feed", "transactions")] == [4, 6, 6]
+
+
+def test_the_rounds_for_the_feed_have_it_and_its_failpoints(tmp_path):
+    orders = [each for each in orders_of(tmp_path, 16, FEED, nemeses=[FAILPOINTS]) if each.recipe.component]
+    runs = [each for each in orders if each.recipe.sort == "guided"]
+    assert {each.recipe.sort for each in orders} == {"single-requests", "guided", "programs"}
+    assert all(each.recipe.options["change-feed"] for each in orders if each.recipe.sort != "single-requests")
+    points = {name for each in runs for name in each.recipe.failpoints}
+    assert "cdc_incremental_scan_start" in points
+    assert "after_propose" not in points
+
+
+def test_a_diff_without_a_component_changes_no_round(tmp_path):
+    general = [each.recipe for each in orders_of(tmp_path, 6)]
+    assert [each.recipe for each in orders_of(tmp_path, 6, "components/encryption/src/lib.rs")] == general
+
+
+def test_only_single_requests_get_the_base_and_they_come_first(tmp_path):
+    orders = orders_of(tmp_path, 5, "src/coprocessor/dag/mod.rs", given={"against": "v8.5.4", "changes": "fail"})
+    options = sort_of(orders[0].recipe).options(orders[0])
+    assert (options["requests"], options["against"], options["changes"]) == (True, "v8.5.4", "fail")
+    assert [each.given for each in orders] == [{}] * 5
+
+
+@pytest.mark.parametrize(
+    ("workload", "given", "words"),
+    [(None, {"changes": "fail"}, "--changes needs --against"), ("bank", {"against": "v8.5.4"}, "bank rules them out")],
+)
+def test_a_base_that_no_round_could_use_is_refused(workload, given, words):
+    with pytest.raises(UsageError, match=words):
+        require_single_requests(RoundsTally(1, workload, given))
+
+
+def test_a_continued_search_keeps_its_diff_and_refuses_another(tmp_path):
+    first, other, tally = tmp_path / "a.diff", tmp_path / "b.diff", RoundsTally(1, None, {})
+    first.write_text(text_of(FEED))
+    other.write_text(text_of("src/lib.rs"))
+    for file, resumed in ((str(first), None), ("", tmp_path), (str(first), tmp_path)):
+        add_diff(tally, file, resumed)
+        assert list(tally.diff.paths) == [FEED]
+    with pytest.raises(UsageError, match="--diff differs"):
+        add_diff(tally, str(other), tmp_path)
+
+
+def summary_of(folder, counts, code=CODE, given=None):
+    """Return the summary of valid rounds with these counts. An exit code stands for such a round that ran the line."""
+    valid = Round(1, Recipe("bank", 1), ExitCode.VALID, testing_s=90)
+    rounds = [
+        replace(valid, code=each, line_counts=RAN) if isinstance(each, ExitCode) else replace(valid, line_counts=each)
+        for each in counts
+    ]
+    tally = RoundsTally(1, None, given or {}, rounds=rounds, changed_code=code)
+    return summarise_search(folder, tally, code_of_search(tally))
+
+
+@pytest.mark.parametrize(
+    ("code", "counts", "expected", "words"),
+    [
+        (CODE, [IDLE], ExitCode.UNKNOWN, "never ran:  Delegate::sink (delegate.rs:10)"),
+        (CODE, [IDLE, RAN], ExitCode.VALID, "1 of 1 executable changed line ran"),
+        (CODE, [IDLE] * 5 + [ExitCode.UNKNOWN], ExitCode.UNKNOWN, "no changed line of --diff ran"),
+        (CODE, [LineCounts(lost=3)], ExitCode.UNKNOWN, "is known to have run"),
+        (ChangedCode("kv:1"), [None], ExitCode.VALID, "no executable line"),
+        (ChangedCode("kv:1", why_unmeasured="it has no counters"), [None], ExitCode.VALID, "not measured"),
+    ],
+)
+def test_a_search_passes_only_if_a_judged_round_ran_a_changed_line_or_none_can_be_measured(
+    tmp_path, code, counts, expected, words
+):
+    summary = summary_of(tmp_path, counts, code)
+    assert summary.exit_code == expected
+    assert words in rounds_text(summary)
+
+
+def test_the_page_the_tests_for_ci_and_the_lcov_file_name_a_function_that_never_ran(tmp_path):
+    summary = summary_of(tmp_path, [IDLE])
+    overview = rounds_overview(summary)
+    assert "Delegate::sink" in overview.render("").partition("The changed lines")[2].partition("</section>")[0]
+    assert ExitCode.UNKNOWN in {each.code for each in overview.outcomes().values()}
+    assert "Delegate::sink" in overview.outcomes()["explore"].summary
+    assert written_lcov(summary) == str(tmp_path / "changed-lines.lcov")
+
+
+def test_a_search_that_has_not_compared_the_builds_is_unknown(tmp_path):
+    summary = summary_of(tmp_path, [RAN], given={"against": "v8.5.4"})
+    assert (summary.exit_code, "no round has compared" in rounds_text(summary)) == (ExitCode.UNKNOWN, True)
