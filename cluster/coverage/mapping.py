@@ -115,12 +115,7 @@ class CoverageMap:
         has_all = self.counters * 8 == len(section("__llvm_prf_cnts")) <= len(sample) - self.counters_at
         if magic != _RAW_MAGIC or records_at < 0 or not count or len(records) % count or not has_all:
             raise UnreadableCounters(f"quorumquake cannot read its .profraw files, of version {version}")
-        places = {}
-        for at in range(0, len(records), len(records) // count):
-            name, function, distance = _RECORD.unpack_from(records, at)
-            places[name, function] = at + distance
-        first = min(places.values())
-        self._first_counter = {key: (place - first) // 8 for key, place in places.items()}
+        self._first_counters = _first_counters(records, count)
 
     def instances(self, paths: Collection[str]) -> Iterator[Instance]:
         """Yield the instances in these source files."""
@@ -134,7 +129,7 @@ class CoverageMap:
                 numbers = _Numbers(content[at : at + size])
                 files = [units[unit][index] for index in numbers.some(numbers.one())]
                 if files and files[0] in paths:  # further files have the macros that it expands
-                    regions = _regions(numbers, self._first_counter.get((name, function)))
+                    regions = _regions(numbers, self._first_counters.get((name, function), ()))
                     if regions:
                         yield Instance(self._symbols.get(name, ""), files[0], regions)
             at = _aligned(at + size)
@@ -150,6 +145,19 @@ class CoverageMap:
             else:
                 numbers.take(1)  # padding
         return {_hash(name): name.decode(errors="replace") for name in names}
+
+
+def _first_counters(records: bytes, count: int) -> dict[tuple[int, int], list[int]]:
+    """Return where the counters of each function begin. An inlined one has its own in each unit that calls it."""
+    places = []
+    for at in range(0, len(records), len(records) // count):
+        name, function, distance = _RECORD.unpack_from(records, at)
+        places.append((at + distance, name, function))
+    first = min(places)[0]
+    counters: dict[tuple[int, int], list[int]] = {}
+    for place, name, function in set(places):
+        counters.setdefault((name, function), []).append((place - first) // 8)
+    return counters
 
 
 def _hash(content: bytes) -> int:
@@ -181,8 +189,8 @@ def _units(content: bytes) -> Iterator[tuple[int, list[str]]]:
         yield key, ["", *(path.removeprefix(prefix) if path.startswith(prefix) else "" for path in whole)]
 
 
-def _regions(numbers: _Numbers, first_counter: int | None) -> dict[Span, Sum]:
-    """Read the regions of code in a function's own file. ``first_counter`` is None if the function is not linked."""
+def _regions(numbers: _Numbers, first_counters: Collection[int]) -> dict[Span, Sum]:
+    """Read the regions of code in a function's own file. A function that is not linked has no ``first_counters``."""
     operands = [numbers.some(2) for _ in range(numbers.one())]
     known: dict[int, Sum] = {0: {}}
     regions: dict[Span, Sum] = {}
@@ -195,13 +203,14 @@ def _regions(numbers: _Numbers, first_counter: int | None) -> dict[Span, Sum]:
         down, column, lines, end_column = numbers.some(4)
         line += down
         if is_code and not end_column & _GAP:
-            terms = {} if first_counter is None else _evaluate(count, operands, known, first_counter)
+            own = _evaluate(count, operands, known)
+            terms = {first + counter: factor for first in first_counters for counter, factor in own.items()}
             span = Span(line, column, line + lines, end_column)
             regions[span] = add(regions.get(span, {}), terms)
     return regions
 
 
-def _evaluate(count: int, operands: list[list[int]], known: dict[int, Sum], first_counter: int) -> Sum:
+def _evaluate(count: int, operands: list[list[int]], known: dict[int, Sum]) -> Sum:
     """Resolve an encoded count: a counter, a difference or a sum. Long functions nest them too deeply for recursion."""
     todo = [count]
     while todo:
@@ -210,7 +219,7 @@ def _evaluate(count: int, operands: list[list[int]], known: dict[int, Sum], firs
         if each in known:
             continue
         if tag == 1:
-            known[each] = {first_counter + index: 1}
+            known[each] = {index: 1}
         elif missing := [operand for operand in operands[index] if operand not in known]:
             if len(todo) > 3 * len(operands):
                 raise UnreadableCounters("its coverage map is damaged")

@@ -1,6 +1,7 @@
 """Diffs against a program that rustc has compiled, and the counters that it leaves when it is killed."""
 
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -13,6 +14,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.outcomes.changed_lines import changed_lines
 from tests.support.beds import RUST
 from tests.support.counted_server import CONTINUOUS, SOURCE, build, diff_of, lines_with, marked_lines
+from tests.support.needs import need_rust
 
 pytestmark = RUST
 
@@ -98,3 +100,26 @@ def test_a_file_with_another_path_counts_only_if_its_text_fits(killed_twice):
     assert not chosen(tool, program)
     assert not crates_without_counters(tool, program, b"src/main.rs")
     assert crates_without_counters(tool, program, b"cmd/tool/src/main.rs") == tool.paths
+
+
+@pytest.mark.parametrize("callers", [("library",), ("main",), ("library", "main")])
+def test_an_inlined_function_counts_in_each_crate_that_calls_it(tmp_path, callers):
+    library = "#[inline]\npub fn size() -> usize {\n    std::env::args().count()\n}\n\n"
+    library += "#[inline(never)]\npub fn library() -> usize {\n    size()\n}\n"
+    (tmp_path / "shared.rs").write_text(library)
+    (tmp_path / "main.rs").write_text(
+        'fn main() { for word in std::env::args().skip(1) { println!("{}", if word == "main" '
+        "{ shared::size() } else { shared::library() }); } }"
+    )
+    rustc = [Path(need_rust()).with_name("rustc"), "--edition=2021", "-O", "-C", "linker=cc", *CONTINUOUS]
+    subprocess.run([*rustc, "--crate-type=lib", "shared.rs"], cwd=tmp_path, check=True)
+    subprocess.run([*rustc, "--extern", "shared=libshared.rlib", "main.rs"], cwd=tmp_path, check=True)
+    server = tmp_path / "main"
+    subprocess.run([server, *callers], env={"LLVM_PROFILE_FILE": f"{tmp_path}/%m%c.profraw"}, check=True)
+    content = next(tmp_path.glob("*.profraw")).read_bytes()
+    with server.open("rb") as binary:
+        program = CoverageMap(ElfProgram(binary, 0, server.stat().st_size).section, content)
+        functions = changed_functions(diff_of(library.replace("count", "len"), library, "shared.rs"), program, "kv:1")
+    code = ChangedCode("kv:1", functions, CounterFile("", program.counters_at, program.counters))
+    add_counts(counts := LineCounts(), code, content)
+    assert counts.lines == {"shared.rs:3": len(callers)}

@@ -13,6 +13,7 @@ from quorumquake.cluster.counted_docker import counting, find_changed_code
 from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.config.given_options import docker_options
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.outcomes.changed_lines import changed_lines
 from tests.support.beds import RUST
 from tests.support.counted_server import CONTINUOUS, COUNTERS, build, marked_lines
@@ -45,9 +46,9 @@ def test_a_build_without_a_flag_is_not_measured(image_with, flags, reason):
 
 async def serve_once(host):
     """Start a server, and kill it when it has done its work."""
-    before = (await host.read_log(1)).count(b"\n")
+    before = (await host.read_log(SECOND)).count(b"\n")
     await host.order("start")
-    while (await host.read_log(1)).count(b"\n") == before:  # noqa: ASYNC110
+    while (await host.read_log(SECOND)).count(b"\n") == before:  # noqa: ASYNC110
         await asyncio.sleep(0.05)
     await host.order("kill")
 
