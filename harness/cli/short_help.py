@@ -64,15 +64,14 @@ SHORT_HELP: Final = {
     "explore": ShortHelp(
         (
             "explore --cluster docker --version v8.5.8 --only-new",
-            "explore --kv-binary ./tikv-server --against ./base --diff FILE",
+            "explore --kv-binary ./tikv --against ./base --diff pr.diff",
             "explore bank --bug rollback-ignored --until-found",
         ),
         (
-            *("--cluster", "--version", "--kv-binary", "--against", "--diff"),
+            *("--cluster", "--version", "--kv-binary", "--diff"),
             *("--only-new", "--time-limit", "--until-found", "--resume"),
         ),
         {
-            "--against": "List what has changed since this build.",
             "--diff": "Aim at the code that this diff changes.",
             "--time-limit": "Length of the search.",
         },

@@ -77,7 +77,7 @@ def parse(line):
     """Parse the command line, callbacks and all, without running the command."""
     line = line.partition("  #")[0].partition(" >")[0].replace("[", "").replace("]", "")
     line = line.replace("--hosts hosts.toml", f"--hosts {__file__}")  # the reader has drafted it
-    line = re.sub(r"(--(?:cacert|cert|key|topology|\w+-binary)) \S+", lambda given: f"{given[1]} {__file__}", line)
+    line = re.sub(r"(--(?:cacert|cert|key|topology|diff|\w+-binary)) \S+", lambda given: f"{given[1]} {__file__}", line)
     line = re.sub(r"--against \./\S+", lambda _: f"--against {__file__}", line)
     line = re.sub(r"\$\{\{.+?\}\}|\$\w+", "7", line)
     words = shlex.split(line, comments=True)[1:]

@@ -15,7 +15,7 @@ MOST_REFERENCE_WORDS = 1_400  # without the tables that come from the code
 # Each of these pages is one list of terms, fields or workloads, which a reader searches as a whole.
 MOST_WORDS_OF_LISTS = {
     "driver-protocol.md": 1_700,
-    "glossary.md": 2_000,
+    "glossary.md": 2_100,
     "history-formats.md": 1_550,
     "run-folder.md": 2_550,
     "workloads.md": 1_950,

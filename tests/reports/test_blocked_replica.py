@@ -45,8 +45,8 @@ def _no_figures(monkeypatch):
 
 def stall(kind="replica", start_s=111, node="kv1"):
     attempt = Attempt(kind, 2104, node, node, "the store has no such replica")
-    found = Stall(start_s * SECOND, 175 * SECOND, attempt, proof=attempt)
-    text = f"stalled-{kind}: {explain(found, 64_000, [])}"
+    found = Stall(start_s * SECOND, 175 * SECOND, attempt, proof=attempt, bound_ns=64 * SECOND)
+    text = f"stalled-{kind}: {explain(found, [])}"
     return Anomaly(f"stalled-{kind}", [], text, start_ns=found.start, end_ns=found.end, facts=facts_of(found))
 
 

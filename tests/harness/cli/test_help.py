@@ -17,7 +17,14 @@ from tests.support.forked import quorumquake
 
 LINES = 24
 LINES_OF_RUN = 42
-FILES = ("known.toml", "hosts.toml", "target/debug/tikv-server")  # which the examples expect to exist
+FILES = (
+    "known.toml",
+    "hosts.toml",
+    "target/debug/tikv-server",
+    "tikv",
+    "base",
+    "pr.diff",
+)  # which the examples expect to exist
 
 
 def command_paths(command=cli, words=()):
