@@ -3,23 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import rests_on_time
-from quorumquake.harness.core.crowding import Sample, crowding_in
+from quorumquake.harness.core.crowding import Sample, crowding_during, crowding_in
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Verdict
-
-NEAR_NS: Final = 300 * SECOND  # in a long run, crowding excuses only what happened this close to it
+from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 
 
 def doubt_timed(verdict: Verdict, samples: Sequence[Sample]) -> Verdict:
     """Return the verdict without the anomalies that crowding may have caused. If it has no others, it is unknown."""
+    if verdict.valid is not False:
+        return verdict
     doubted = {name: why for name in verdict.counts if (why := _excuse(name, verdict, samples))}
-    if verdict.valid is not False or not doubted:
+    if not doubted:
         return verdict
     doubt = f"the machine was crowded ({next(iter(doubted.values()))}), which may have caused {listed(list(doubted))}"
     note = "; ".join(filter(None, (doubt, verdict.note)))
@@ -30,16 +28,21 @@ def doubt_timed(verdict: Verdict, samples: Sequence[Sample]) -> Verdict:
     return replace(verdict, valid="unknown", note=note)  # it keeps the anomalies, so ``--known`` can accept them
 
 
+def doubted_in(results: Results) -> list[str]:
+    """Return the names of the anomalies that have left a crowded run without a verdict."""
+    undecided = [each for each in results.verdicts if each.valid == "unknown" and results.crowding]
+    return [name for each in undecided for name in each.counts if rests_on_time(name)]
+
+
 def _excuse(name: str, verdict: Verdict, samples: Sequence[Sample]) -> str:
-    """Return the crowding that was near each anomaly of this name; empty if one of them had a calm machine."""
+    """Return the crowding that explains each anomaly of this name; empty if one of them had a calm machine."""
     if not rests_on_time(name):
         return ""
-    reasons = [crowding_in(_near(each, samples)) for each in verdict.anomalies if each.name == name]
-    reasons = reasons or [crowding_in(samples)]
-    return reasons[0] if all(reasons) else ""
+    reasons = [_crowding_at(each, samples) for each in verdict.anomalies if each.name == name]
+    return reasons[0] if reasons and all(reasons) else ""
 
 
-def _near(anomaly: Anomaly, samples: Sequence[Sample]) -> Sequence[Sample]:
+def _crowding_at(anomaly: Anomaly, samples: Sequence[Sample]) -> str:
     if anomaly.start_ns is None or anomaly.end_ns is None:
-        return samples
-    return [each for each in samples if anomaly.start_ns - NEAR_NS <= each.time <= anomaly.end_ns + NEAR_NS]
+        return crowding_in(samples)
+    return crowding_during(samples, anomaly.start_ns, anomaly.end_ns)

@@ -136,9 +136,9 @@ def run_many(
         specs = {f"{spec.workload}, seed {each.seed}": each for each in seeded}
     else:
         specs = {f"{spec.workload}, run {number + 1}": _repetition(spec, number) for number in range(times)}
+    slots = slots_for(list(specs.values()), jobs)
     if client := used_client(spec):
         say(f"testing {tested_words([spec])}{client}: {count(len(specs), 'run')}")
-    slots = slots_for(list(specs.values()), jobs)
     with (
         LiveRuns(len(specs), details=output.details) as live,
         processes(simulated=spec.simulated, jobs=len(slots) or 1) as executor,

@@ -99,8 +99,8 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
         plans = [plan_run(spec) for spec in _rounds(of_seeds, drills)[0].values()]
     except UsageError as error:
         raise UsageError(f"{path}: {error}") from None
-    _announce(path, of_seeds, drills, lockstep)
     slots = slots_for([spec for specs in of_seeds for spec in specs.values()], typed.get("jobs"))
+    _announce(path, of_seeds, drills, lockstep)
     if "jobs" in typed and drills:
         say("drills run one at a time, because they measure time")
     for drill in drills:
@@ -120,7 +120,7 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
     ):
         in_lockstep = _run_lockstep(lockstep, executor, live) if lockstep else {}
         runner = _GateRunner(executor, slots)
-        for number, specs in enumerate(_waves(rounds, len(slots) // len(of_seeds[0]) if slots else 1)):
+        for number, specs in enumerate(_waves(rounds, 1 if drills else len(slots))):
             if number and time.monotonic() - begun + longest_s > budget_s:
                 break
             before = time.monotonic()
@@ -146,10 +146,11 @@ def _rounds(of_seeds: Sequence[dict[str, RunSpec]], drills: Sequence[PlannedDril
     return [{name: spec for specs in each for name, spec in specs.items()} for each in together]
 
 
-def _waves(rounds: Sequence[dict[str, RunSpec]], size: int) -> Iterator[dict[str, RunSpec]]:
-    """Yield the runs of ``size`` repetitions at a time, or of one. A small gate thus keeps all jobs busy."""
-    for first in range(0, len(rounds), size or 1):
-        yield {name: spec for specs in rounds[first : first + (size or 1)] for name, spec in specs.items()}
+def _waves(rounds: Sequence[dict[str, RunSpec]], jobs: int) -> Iterator[dict[str, RunSpec]]:
+    """Yield the runs of as many repetitions as the jobs can carry out at once, but at least of one."""
+    size = max(1, jobs // len(rounds[0]))
+    for first in range(0, len(rounds), size):
+        yield {name: spec for specs in rounds[first : first + size] for name, spec in specs.items()}
 
 
 def _announce(

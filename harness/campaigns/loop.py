@@ -121,6 +121,7 @@ class _Loop(Generic[R]):
         self._must_stop = must_stop
         self._deadline = time.monotonic() + limits.time_s
         self._running: dict[int, tuple[Worker, Future[R]]] = {}  # by place, the oldest first
+        self._waiting: set[Worker] = set()  # the source has no trial for them until a running one has ended
         self._drawn = 0
         self._counted: Counter[Counted] = Counter()
         self._was_stopped = False
@@ -148,7 +149,10 @@ class _Loop(Generic[R]):
         busy = Counter(worker for worker, _ in self._running.values())
         for worker in self._workers:
             for _ in range(worker.capacity - busy[worker]):
-                if not self._wants_trial() or (task := self._source.draw(worker)) is None:
+                if worker in self._waiting or not self._wants_trial():
+                    break
+                if (task := self._source.draw(worker)) is None:
+                    self._waiting.add(worker)
                     break
                 self._running[self._drawn] = worker, worker.submit(task)
                 self._drawn += 1
@@ -174,6 +178,8 @@ class _Loop(Generic[R]):
             if not self._workers:
                 raise
             say(f"going on without {worker.name}: {failure}")
+        if place not in self._running:
+            self._waiting.clear()
 
     def _record(self, place: int) -> None:
         worker, future = self._running[place]

@@ -206,7 +206,7 @@ def workers(scheduler: str = "", *, simulated: bool) -> Iterator[Sequence[Worker
     """Provide the workers of a scheduler, or this machine if the address is empty.
 
     Simulated trials go to one pool. Otherwise each machine is a worker, and gets one trial at a time, unless
-    ``jobs.side_by_side`` divides it. SIGINT, SIGTERM and the end of the block stop the tasks.
+    ``jobs.py`` divides it. SIGINT, SIGTERM and the end of the block stop the tasks.
 
     Raises:
         EnvironmentFailure: dask is not installed, or the scheduler does not answer, or has no worker for real trials.

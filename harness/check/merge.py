@@ -64,6 +64,7 @@ class Merger:
         about.known = list(self._known.values())
         about.warnings = list(dict.fromkeys([*about.warnings, *results.warnings]))
         about.reach = results.reach
+        about.crowding = about.crowding or results.crowding
         about.take_advisories(results)
         about.exceeds_assumptions |= results.exceeds_assumptions
         about.took_s += results.took_s

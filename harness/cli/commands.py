@@ -98,6 +98,8 @@ def run(
     Raises:
         UsageError: the arguments do not go together.
     """
+    if jobs is not None and not (seeds or repeat):
+        raise UsageError("--jobs needs --seeds or --repeat")
     file = read_file(config, Path.cwd())
     output = output_of({**file, **typed})
     with without_engine(say) if dry_run else nullcontext():
@@ -109,8 +111,8 @@ def run(
             forecast_memory(spec)
             seeded = [_with_seed(spec, seed, typed, file, is_scenario=bool(scenario)) for seed in seeds or ()]
             return run_many(spec, seeded, repeat or 1, output, junit, jobs=jobs)
-        if junit or jobs is not None:
-            raise UsageError(f"--{'junit' if junit else 'jobs'} needs --seeds or --repeat")
+        if junit:
+            raise UsageError("--junit needs --seeds or --repeat")
         plan = plan_run(spec)
     if dry_run:
         command = spec.command_line() if scenario is None else f"quorumquake run --scenario {scenario}"

@@ -148,7 +148,7 @@ class ExploreOptions(DetailedOutput):
         "Rounds side by side on each Docker engine; auto: as many as cores and memory allow.",
         off=AUTO_JOBS,
     )
-    dry_run: bool = docker_option(False, FLAG, "Print the plan of the search, and stop.", off=False)
+    dry_run: bool = docker_option(False, FLAG, "Print how the jobs would share the machine, and stop.", off=False)
     corpus: str = docker_option("", text("DIR"), "Learn from the earlier searches in this folder, and add this one.")
     resume: str = option("", text("DIR"), "Continue the search that has this folder.")
 

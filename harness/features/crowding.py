@@ -13,7 +13,7 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.crowding import MACHINE, crowding_in, watching_machine
 from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.verdict import Results, exit_code
 from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.recorded_check import RecordedCheck
 
@@ -44,9 +44,11 @@ class Crowding(RecordedCheck):
         if case.folder is None or not MACHINE.exists(case.folder, {}):
             return results
         try:
-            crowded = [each for each in MACHINE.read(case.folder) if each.crowding()]
+            samples = list(MACHINE.read(case.folder))
         except UnusableRecord as error:
             return replace(results, warnings=[*results.warnings, f"Crowding was not judged: {error}."])
-        verdicts = [doubt_timed(each, crowded) for each in results.verdicts]
-        valid = "unknown" if results.valid is False and merge(verdicts) is not False else results.valid
-        return replace(results, valid=valid, verdicts=verdicts, crowding=crowding_in(crowded) or UNSET)
+        verdicts = [doubt_timed(each, samples) for each in results.verdicts]
+        if results.valid is False and merge(verdicts) is not False:  # intermediate results have their verdict already
+            code = int(exit_code("unknown", interrupted=results.interrupted))
+            results = replace(results, valid="unknown", exit_code=code)
+        return replace(results, verdicts=verdicts, crowding=crowding_in(samples) or UNSET)

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.anomalies import failing_option, rests_on_time
+from quorumquake.checkers.anomalies import failing_option
 from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.checkers.shipped.programs import resembled_crash
 from quorumquake.checkers.store.programs import CRASH
@@ -46,7 +46,7 @@ class FuzzResult(msgspec.Struct):
         crashes: a sentence for each server that crashed. A crash ends the search. Change it through ``add_crashes``.
         crash_facts: the facts of each of these.
         has_facts: as in ``Results``.
-        crowding: likewise; empty if none was measured. It makes the findings unknown that rest on time.
+        crowding: likewise; empty if none was measured.
         failure: any other reason why the search ended early.
         added_settings: this and the next two fields say how the servers' settings differ from the user's files.
         client: the version of client-go.
@@ -215,7 +215,7 @@ class FuzzResult(msgspec.Struct):
         advisory = {"broken-rules": self.broken_rules, "changes": self.changes}
         for each in self.findings:
             code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
-            if self.crowding and code == ExitCode.ANOMALY and rests_on_time(each.anomaly):
+            if each.crowding and code == ExitCode.ANOMALY:
                 code = ExitCode.UNKNOWN
             is_reported = advisory.get(failing_option(each.anomaly), "fail") != "fail"
             is_reported |= self.excuses_base and each.is_of_base
@@ -225,7 +225,7 @@ class FuzzResult(msgspec.Struct):
         changes = count(changed, "change") if (changed := sum(each.anomaly == CHANGE for each in new)) else ""
         has_new_crash = any(each.finding.name == CRASH and each.code for each in self.listed())
         of_base = any(each.finding.only_reported and not failing_option(each.finding.name) for each in self.listed())
-        timed = [each.anomaly for each in new if each.exit_code and rests_on_time(each.anomaly) and self.crowding]
+        doubts = [f"{it.anomaly} on a crowded machine ({it.crowding})" for it in new if it.exit_code and it.crowding]
         is_cut_short = self.crashes and not is_continued_after_crash
         ends = (  # the worst first
             (has_new_crash, ExitCode.ANOMALY, "Anomaly found: a server crashed"),
@@ -235,7 +235,7 @@ class FuzzResult(msgspec.Struct):
             (self.interrupted, ExitCode.INTERRUPTED, "Interrupted"),
             (is_cut_short, ExitCode.UNKNOWN, "Unknown: a known crash ended the search; avoid it with --without"),
             (client_ended, ExitCode.UNKNOWN, "Unknown: client-go crashed; see client.log"),
-            (timed, ExitCode.UNKNOWN, f"Unknown: {''.join(timed[:1])} on a crowded machine ({self.crowding})"),
+            (doubts, ExitCode.UNKNOWN, f"Unknown: {next(iter(doubts), '')}"),
             (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
             (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),
             (self.unstable > MOST_UNSTABLE * self.drawn, ExitCode.UNKNOWN, "Unknown: too many programs were unstable"),

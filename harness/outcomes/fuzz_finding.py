@@ -31,6 +31,7 @@ class FuzzFinding(msgspec.Struct):
         known: the bug report by which ``--known`` accepts the finding.
         exit_code: the exit code that the finding causes.
         recognised: the bug of docs/findings.md that the finding matches or resembles.
+        crowding: for an anomaly that rests on time, how the machine was crowded when it showed. Then it proves nothing.
     """
 
     trace: Trace
@@ -46,6 +47,7 @@ class FuzzFinding(msgspec.Struct):
     known: str = ""
     exit_code: int = ExitCode.ANOMALY
     recognised: Recognition | None = None
+    crowding: str = ""
 
     def __post_init__(self) -> None:
         steps = self.violation.steps

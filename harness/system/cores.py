@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import math
 import re
 from collections.abc import Iterable
@@ -46,6 +47,13 @@ def _quota_of(group: Path) -> float:
             quota, period = map(int, " ".join((group / name).read_text() for name in names).split())
             return quota / period if quota > 0 else math.inf
     return math.inf
+
+
+def as_ranges(cores: Iterable[int]) -> str:
+    """Write a list such as ``0-3,8``."""
+    groups = itertools.groupby(enumerate(sorted(cores)), lambda pair: pair[1] - pair[0])
+    runs = ([core for _, core in run] for _, run in groups)
+    return ",".join(f"{run[0]}-{run[-1]}" if run[1:] else str(run[0]) for run in runs)
 
 
 def _numbers(ranges: str) -> list[int]:

@@ -34,6 +34,10 @@ class Counters(NamedTuple):
     writes: int = 0
     write_ms: int = 0
 
+    def plus(self, other: Counters) -> Counters:
+        """Return the sums."""
+        return Counters._make(map(sum, zip(self, other, strict=True)))
+
 
 class LoadMeter:
     """Reads the counters of a machine. ``disk`` is a folder on the disk of the servers, and ``root`` has ``proc``."""

@@ -13,19 +13,26 @@ from typing import get_args
 
 import click
 
-from quorumquake.checkers.anomalies import GROUPS
+from quorumquake.checkers.anomalies import ANOMALIES, GROUPS, rests_on_time
 from quorumquake.checkers.shipped.programs import PROVABLE
 from quorumquake.checkers.shipped.runs import acceptable_findings
+from quorumquake.cluster.hosts.docker.capacity import Capacity
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.states import STATES
+from quorumquake.harness.campaigns.job_plan import Demand, plan_jobs
 from quorumquake.harness.campaigns.promises import GUARANTEES
+from quorumquake.harness.campaigns.rounds.deep_run import round_spec
+from quorumquake.harness.campaigns.rounds.draw import draw_sample
 from quorumquake.harness.campaigns.rounds.left_out import TRIGGERS
+from quorumquake.harness.campaigns.rounds.order import RoundOrder
+from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.cli.help_layout import COMMANDS_BY_TASK, options_by_heading
 from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.option_table import Group
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.known import link_label
 from quorumquake.harness.core.shipped import Component, Harm, ShippedFinding, shipped_findings
+from quorumquake.harness.system.memory import GB
 from quorumquake.nemesis.registry import CONNECTION_CUT, NEMESES
 from quorumquake.workloads.parts.registry import WORKLOADS, summary
 
@@ -245,6 +252,18 @@ def unseen_findings() -> str:
     return table(("bug", "releases, by their source", "fixed in", "upstream report", "`--only-new`"), rows)
 
 
+def job_plans() -> str:
+    """Return what ``explore --dry-run`` prints on two machines with enough memory."""
+    sample = RoundOrder(0, draw_sample(RoundsTally(1, None, {})), 90, {})
+    machines = (Capacity(tuple(range(cores)), free * GB) for cores, free in ((8, 30), (64, 250)))
+    plans = (plan_jobs(each, Demand.of_round(round_spec(sample))) for each in machines)
+    return "\n".join("```text\n" + "\n".join(plan.lines()) + "\n```\n" for plan in plans)
+
+
+def timed_anomalies() -> str:
+    return wrapped(f"These anomalies rest on time: {code(filter(rests_on_time, ANOMALIES))}.")
+
+
 TABLES: dict[str, Callable[[], str]] = {
     "options": run_options,
     "commands": other_commands,
@@ -254,6 +273,8 @@ TABLES: dict[str, Callable[[], str]] = {
     "mistakes": mistakes,
     "anomalies": anomalies,
     "bugs": bugs,
+    "job-plans": job_plans,
+    "timed-anomalies": timed_anomalies,
     "promises": promises,
     "states": states,
     "findings": findings,

@@ -37,7 +37,7 @@ class Capacity(NamedTuple):
 
 
 def measure_capacity() -> Capacity:
-    """Measure the engine of this machine. This also builds the images that all clusters need. Blocks.
+    """Measure the engine of this machine. Blocks.
 
     Raises:
         EnvironmentFailure: the engine does not answer, or starts no container.

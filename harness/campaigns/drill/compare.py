@@ -75,6 +75,8 @@ def comparison_of(a: DrillResult, b: DrillResult, paths: tuple[str, str]) -> Dri
     rows = [pair.compared(tests) for pair in pairs]
     new = [name for name in _anomalies(b) if name not in _anomalies(a)]
     code, headline = _verdict(rows, new, b)
+    if code == ExitCode.VALID and (crowding := _crowding(a, b)):
+        code, headline = ExitCode.UNKNOWN, f"Unknown: the machine was crowded ({crowding}), so no time was compared"
     return DrillComparison(
         code=code,
         headline=headline,
@@ -107,6 +109,8 @@ class _Pair:
             self._unfair |= dict.fromkeys(_GROW_WITH_LOAD, "it grows with the load, which differs")
         if self.has_other_length:
             self._unfair |= dict.fromkeys(_GROW_WITH_TIME, "it depends on the length of the fault, which differs")
+        if crowding := _crowding(a, b):
+            self._unfair |= dict.fromkeys(_FLOORS, f"the machine was crowded: {crowding}")
 
     @property
     def tests(self) -> int:
@@ -152,6 +156,10 @@ def _measured(rows: Sequence[Row]) -> int:
 
 def _length(rows: Sequence[Row]) -> float:
     return median([row.lasted for row in rows if row.lasted] or [0.0])
+
+
+def _crowding(*drills: DrillResult) -> str:
+    return next((each.crowding for drill in drills for each in drill.repeats if each.crowding), "")
 
 
 def _payments(drill: DrillResult) -> float:

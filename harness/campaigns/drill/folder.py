@@ -50,7 +50,11 @@ def repeat_of(seed: int, outcome: RunOutcome, folder: Path) -> Repeat:
         summary=outcome.summary,
         table=table_of(read_results(RunFolder(Path(outcome.folder)))) if outcome.folder else None,
         anomalies=outcome.anomalies,
-        warnings=[*(each.text for each in shown_warnings(outcome)), *map(reported_phrase, outcome.reported or ())],
+        warnings=[
+            *(each.text for each in shown_warnings(outcome)),
+            *map(reported_phrase, outcome.reported or ()),
+            *([f"The machine was crowded, which lengthens the times: {outcome.crowding}."] if outcome.crowding else []),
+        ],
         took_s=outcome.took_s,
         assumed=[*outcome.assumed, *([f"apart from what is known: {known}"] if known else [])],
         crowding=outcome.crowding or "",

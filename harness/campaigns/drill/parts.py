@@ -43,7 +43,7 @@ def joined(runs: Sequence[Repeat], failures: Sequence[Sequence[str]]) -> Repeat:
         warnings=list(dict.fromkeys(text for run in runs for text in run.warnings)),
         assumed=list(dict.fromkeys(text for run in runs for text in run.assumed)),
         took_s=sum(run.took_s for run in runs),
-        crowding=max(run.crowding for run in runs),
+        crowding=next((run.crowding for run in runs if run.crowding), ""),
         further=[replace(run, table=None) for run in runs if run is not worst],
     )
 

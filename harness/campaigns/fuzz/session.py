@@ -19,6 +19,7 @@ from typing import ClassVar
 import msgspec
 from hypothesis.configuration import set_hypothesis_home_dir
 
+from quorumquake.checkers.anomalies import rests_on_time
 from quorumquake.checkers.shipped.programs import recognise_program, resembled_crash
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.cluster.api import Cluster
@@ -40,11 +41,12 @@ from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.config.command_options import FuzzOptions
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.crowding import Sample, watching_machine
+from quorumquake.harness.core.crowding import Sample, crowding_during, crowding_in, watching_machine
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.core.text import count
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
 from quorumquake.harness.outcomes.crash import Crash
 from quorumquake.harness.outcomes.fuzz import FuzzResult
@@ -83,6 +85,7 @@ class FuzzSession:
         self._end = math.inf  # of the time limit
         self._earlier = copy.copy(tally.result)  # what the earlier sessions of a continued search have counted
         self._result.failure = ""
+        self._machine: list[Sample] = []
         self._say_progress = paced_say()
         self._search = self.search_type(
             self._run, self._must_stop, self._say_progress, self._keep, tally, self._recognise, self._save
@@ -108,7 +111,7 @@ class FuzzSession:
         self._folder = folder
         self._result.locate(folder)
         self._folders = FindingFolders(folder, self._result, own_cluster=self._is_ours, keyspace=self._access.keyspace)
-        with watching_machine(self._note_crowding) if self._spec.docker else contextlib.nullcontext():
+        with watching_machine(self._machine.append) if self._spec.docker else contextlib.nullcontext():
             self.cluster.run(self._carry_out(program))
         self._update_tally()
         if program is None:
@@ -117,9 +120,6 @@ class FuzzSession:
         write_result(folder, result)
         self._folders.remove_replaced()
         return result
-
-    def _note_crowding(self, sample: Sample) -> None:
-        self._result.crowding = self._result.crowding or sample.crowding()
 
     def _new_cluster(self, lanes: int = 1) -> WatchedCluster:
         cluster = make_cluster(self._spec)
@@ -267,6 +267,8 @@ class FuzzSession:
 
     def _keep(self, finding: FuzzFinding) -> None:
         """Write the files of a finding at once: the search may go on for hours."""
+        if rests_on_time(finding.anomaly):  # its program has just failed several times
+            finding.crowding = crowding_during(self._machine, time.time_ns() - 60 * SECOND, time.time_ns())
         say(f"found: {ListedFinding(finding.listed_as(), ExitCode.ANOMALY, '').sentence}")
         self._folders.write(finding)
 
@@ -274,6 +276,7 @@ class FuzzSession:
         """Add what the cluster and the interpreters have counted to the counts of earlier sessions."""
         result, earlier = self._result, self._earlier
         result.took_s = round(self._search.age_s, 1)
+        result.crowding = result.crowding or crowding_in(self._machine)
         result.median_s = round(statistics.median(self._tally.seconds or [0]), 3)
         result.errors = dict(Counter(earlier.errors) + self._interpreters.errors)
         result.crashes, result.crash_facts = earlier.crashes, earlier.crash_facts

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from msgspec import UNSET
+
 from quorumquake.cluster.tikv.layout import MAX_REPLICAS
 from quorumquake.cluster.tikv.settings import value_at
 from quorumquake.harness.campaigns.fuzz.command import run_fuzz
@@ -96,4 +98,5 @@ def outcome_of_programs(result: FuzzResult) -> RunOutcome:
         took_s=result.took_s,
         known=result.known,
         findings=findings,
+        crowding=result.crowding or UNSET,
     )

@@ -14,7 +14,8 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.harness.campaigns.batch import write_for_ci
-from quorumquake.harness.campaigns.jobs import Demand, side_by_side
+from quorumquake.harness.campaigns.job_plan import Demand
+from quorumquake.harness.campaigns.jobs import plan_machines, show_plans, side_by_side
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
@@ -97,10 +98,11 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
         usable, common = survey(machines, sample, tally.diff)
-        demand = Demand.of_round(round_spec(sample), in_lockstep="against" in tally.given)
-        jobs = side_by_side(usable, demand, options.jobs, limits.trials)
+        demand = Demand.of_round(round_spec(sample), in_lockstep=bool(tally.lockstep))
+        plans = plan_machines(usable, demand, options.jobs, limits.trials)
         if options.dry_run:
-            return ExitCode.VALID
+            return show_plans(plans, options.format)
+        jobs = side_by_side(plans)
         tally.nemeses, tally.changed_code = common.nemeses, common.changed_code
         tally.set_themes(common.themes)
         on_known_bugs = leave_out_triggers(tally, common.version)
@@ -118,7 +120,14 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         is_stopped = False
         try:
             source = Rounds(
-                folder, tally, options.round_time_s, sample.accepted, corpus, version=common.version, deadline=deadline
+                folder,
+                tally,
+                options.round_time_s,
+                sample.accepted,
+                corpus,
+                version=common.version,
+                deadline=deadline,
+                jobs=len(jobs),
             )
             is_stopped = carry_out(source, jobs, limits)
         except (EnvironmentFailure, OSError) as error:

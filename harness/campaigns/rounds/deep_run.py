@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.checkers.crowding import doubted_in
 from quorumquake.cluster.tikv.releases import OLDEST, is_older
 from quorumquake.harness.campaigns.rounds.choices import RAW
 from quorumquake.harness.campaigns.rounds.groups import why_no_data
@@ -172,6 +173,7 @@ def summarise_run(order: RoundOrder, finished: Finished) -> Round:
         ended.code = ExitCode.UNKNOWN
         ended.findings = [Finding(UNKNOWN, "no fault", "no fault of the round was verified")]
     ended.findings += reported_findings(results)
+    ended.crowding, ended.doubted = results.crowding or "", doubted_in(results)
     if results.rules:
         ended.messages, ended.rule_checks = results.rules.messages, results.rules.checked
     return ended

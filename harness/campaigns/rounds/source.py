@@ -52,6 +52,7 @@ class Rounds(Source[RoundResult]):
         corpus: that of ``--corpus``.
         version: the version that TiKV reports; by default its tag counts.
         deadline: by ``time.monotonic``, when the last round must have ended. The first round begins in any case.
+        jobs: how many rounds run at a time.
     """
 
     def __init__(
@@ -64,6 +65,7 @@ class Rounds(Source[RoundResult]):
         *,
         version: str = "",
         deadline: float = math.inf,
+        jobs: int = 1,
     ) -> None:
         self._folder = folder
         self._tally = tally
@@ -72,6 +74,7 @@ class Rounds(Source[RoundResult]):
         self._corpus = corpus
         self._version = version
         self._deadline = deadline
+        self._jobs = jobs
         self._drawn = 0
         self._running: dict[int, Round] = {}  # as they are planned, by their places in the loop
         self._failed_starts: Counter[Worker] = Counter()
@@ -91,14 +94,15 @@ class Rounds(Source[RoundResult]):
         recipe = without_triggers(recipe, tally)
         sort = sort_of(recipe)
         waiting = sum(not tally.sorts_drawn.get(each.name) for each in untried_sorts(tally, self._version))
-        length_s = self._length_s or length_within(sort, tally.rounds, left_s, waiting)
+        length_s = self._length_s or length_within(sort, tally.rounds, left_s, waiting // self._jobs)
         scratch = None if worker.address else str(self._folder)
         given, groups = tally.given_to_all, anomaly_groups(tally.rounds)
         order = RoundOrder(tally.drawn, recipe, length_s, given, self._accepted, scratch, groups, self._version)
         order = replace(order, length_s=sort.length_s(order), left_s=left_s, lockstep=tally.lockstep)
-        order = replace(order, shrink_s=0 if running else saved_for_shrinking_s(tally.rounds))
+        order = replace(order, shrink_s=saved_for_shrinking_s(tally.rounds) / self._jobs)
         order = replace(order, changed_code=tally.changed_code)
         self._running[self._drawn] = Round(order.number, recipe, ExitCode.UNKNOWN, testing_s=order.length_s)
+        self._running[self._drawn].is_first_on_machine = worker.address not in self._prepared
         self._drawn += 1
         where = f" on {worker.address}" if worker.address else ""
         words = [recipe.workload, "--nemesis", ",".join(recipe.nemeses) or "none", *sort.phrases(recipe)]
@@ -111,11 +115,11 @@ class Rounds(Source[RoundResult]):
 
     def record(self, place: int, outcome: RoundResult, worker: Worker) -> Counted:
         """Add a round that has begun to the tally, and give up a machine on which none begins."""
-        del self._running[place]
+        planned = self._running.pop(place)
         ended = outcome.ended
         if ended.code == ExitCode.INTERRUPTED:
             return Counted.NOT
-        ended.is_first_on_machine = worker.address not in self._prepared
+        ended.is_first_on_machine = planned.is_first_on_machine
         if ended.testing_s:
             self._prepared.add(worker.address)
         has_begun = ended.code != ExitCode.ENVIRONMENT or outcome.archive  # without servers it says nothing on TiKV
@@ -168,6 +172,8 @@ class Rounds(Source[RoundResult]):
         states = count(len(new_states(self._tally.rounds)[-1]), "new state")
         faults = count(sum(ended.faults.values()), "verified fault")
         say(f"round {ended.number}: {verdict_of(ended.code)}; {faults}, {states}")
+        if ended.crowding:
+            say(f"  the machine was crowded: {ended.crowding}")
         for finding in ended.findings:
             say(f"  {finding.name}: {printable(finding.summary)}")
             if finding.recognised:

@@ -63,6 +63,8 @@ def why_blind(tally: RoundsTally) -> list[str]:
         reasons.append(NO_RULE_CHECKED)
     if tally.lockstep and not _in_lockstep(tally):
         reasons.append(NOT_COMPARED)
+    doubted = dict.fromkeys(name for each in tally.rounds for name in each.doubted)
+    reasons += [f"a round had {name} on a crowded machine: repeat it on a calm one" for name in doubted]
     if (changed := _changed_lines(tally)) and changed.is_untested:
         reasons.append(NOT_SEEN if changed.lost or changed.why_unmeasured else NOT_RUN)
     return reasons

@@ -82,6 +82,8 @@ class Round(msgspec.Struct):
         has_failpoints: whether its stores were built with failpoints.
         is_first_on_machine: no round had tested on its machine since the search began or resumed. So its overhead may
             include builds and pulls.
+        crowding: as in ``Results``; empty if none was measured.
+        doubted: the anomalies that rest on time, and that prove nothing because of that crowding.
         line_counts: how often its stores ran the lines of ``--diff``; None if they did not count.
     """
 
@@ -102,6 +104,8 @@ class Round(msgspec.Struct):
     states: list[str] = []
     has_failpoints: bool = False
     is_first_on_machine: bool = False
+    crowding: str = ""
+    doubted: list[str] = []
     line_counts: LineCounts | None = None
 
     def __post_init__(self) -> None:

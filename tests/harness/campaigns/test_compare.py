@@ -101,6 +101,14 @@ def test_a_slower_release_is_worse_and_a_faster_one_is_not(compare, sets, tmp_pa
     assert states["p50"] == "better"
 
 
+def test_times_from_a_crowded_machine_prove_no_regression(compare, sets, tmp_path):
+    for file in shutil.copytree(sets / "slow", tmp_path / "slow", symlinks=True).glob("bank/2*/results.json"):
+        file.write_text(json.dumps(json.loads(file.read_text()) | {"crowding": "others took the cores"}))
+    code, text, _ = compare(sets / "old", tmp_path / "slow", "--out", tmp_path / "page.html")
+    assert code == ExitCode.UNKNOWN
+    assert "7 runs on a crowded machine" in " ".join(text.split())
+
+
 def test_one_run_on_each_side_has_no_interval(compare, sets):
     old, slow = (min((sets / name / "bank").glob("2*")) for name in ("old", "slow"))
     code, text, _ = compare(old, slow / "history.jsonl")

@@ -4,6 +4,7 @@ import random
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 from scipy.stats import mannwhitneyu
 
 from quorumquake.harness.campaigns.drill.compare import comparison_of
@@ -144,3 +145,10 @@ def test_other_loads_and_failure_times_are_named_and_blame_no_cluster(other, wor
     comparison = compared(drill(*[repeat(row())] * 5), drill(*[other] * 5))
     assert any(words in note for note in comparison.notes)
     assert {name for name, judgement in judgements(comparison).items() if judgement == "unknown"} == unjudged
+
+
+def test_the_times_of_a_crowded_machine_are_not_compared():
+    old = drill(*[repeat(row())] * 5)
+    slow, lossy = (replace(repeat(row(down=(20, 20.5), lost=lost)), crowding="others") for lost in (0, 1))
+    assert compared(old, drill(*[slow] * 5)).code == ExitCode.UNKNOWN
+    assert compared(old, drill(*[lossy] * 5)).code == ExitCode.ANOMALY

@@ -131,3 +131,9 @@ def test_junit_has_a_test_for_each_row_with_its_figures():
     assert [suite.get(name) for name in ("tests", "failures", "errors", "skipped")] == ["6", "3", "1", "1"]
     figures = {each.get("name"): each.get("value") for each in cases["store-freezes"].iter("property")}
     assert (figures["down.least"], figures.get("down.most"), figures["failed.most"]) == ("40", None, "0.07")
+
+
+def test_a_crowded_machine_breaks_no_limit_of_time_but_excuses_no_loss():
+    crowded = replace(repeat(row(lost=1)), crowding="other programs took 50% of the run's cores")
+    result = drill(crowded, limits=["down < 5s", "down < 15s", "lost <= 0"])
+    assert [each.verdict for each in result.limits] == ["unknown", "holds", "broken"]

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any
 
@@ -41,7 +42,7 @@ class Shell:
         pd, kv, version = images
         self.processes: list[subprocess.Popen[str]] = []
         self.images = ("--pd-image", pd, "--kv-image", kv, "--version", version)
-        self._others = {name for name, subnet in subnets().items() if subnet not in (SUBNET, OTHER_SUBNET)}
+        self._others = {name for name, subnet in subnets().items() if not is_ours(subnet)}
 
     def start(self, *words: str) -> subprocess.Popen[str]:
         # Tests that run in the background of a shell ignore interrupts, and what they start would inherit that.
@@ -82,8 +83,12 @@ class Shell:
         ):
             time.sleep(0.2)
             found = {name: subnet for name, subnet in subnets().items() if subnet or name in unclear}
-        ours = (SUBNET, OTHER_SUBNET, None)
-        return [name for name, subnet in found.items() if name not in self._others and subnet in ours]
+        return [name for name, subnet in found.items() if name not in self._others and (not subnet or is_ours(subnet))]
+
+
+def is_ours(subnet: str | None) -> bool:
+    """Whether a subnet lies in those of this lane. Jobs and lockstep divide them."""
+    return bool(subnet) and any(IPv4Network(subnet).subnet_of(IPv4Network(each)) for each in (SUBNET, OTHER_SUBNET))
 
 
 def wait_until(condition: Callable[[], object], process: subprocess.Popen[str]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any, Final
 
+from quorumquake.checkers.anomalies import rests_on_time
 from quorumquake.cluster.api.raft import QUICK_TICK_MS
 from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
 from quorumquake.harness.campaigns.rounds.choices import draw_limits, draw_nemeses
@@ -13,6 +14,7 @@ from quorumquake.harness.campaigns.rounds.sort import Repeat, Sort, Turn
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import ADVISORY, RUN, SERVERS
+from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.nemesis.registry import names_of
@@ -59,7 +61,9 @@ class Programs(Sort):
         trial = ProgramTrial(None, options, order.accepted, will_move=True, left_s=order.left_s, saved_s=order.shrink_s)
         outcome = trial.carry_out()
         ended = Round(order.number, recipe, outcome.code, outcome.findings, outcome.took_s, known=outcome.known)
-        ended.faults = outcome.faults
+        ended.faults, ended.crowding = outcome.faults, outcome.crowding or ""
+        if ended.crowding and ended.code == ExitCode.UNKNOWN:
+            ended.doubted = [each.name for each in ended.findings if rests_on_time(each.name)]
         ended.unverified = [name for name in recipe.nemeses if name not in names_of(outcome.faults)]
         return ended
 

@@ -1,7 +1,9 @@
 """The command ``fuzz --requests``: what it refuses, and how it goes on after a crash or a hang."""
 
 import asyncio
+import contextlib
 import json
+import time
 from pathlib import Path
 
 import msgspec
@@ -15,9 +17,11 @@ from quorumquake.harness.campaigns.rounds.one_round import run_round
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.cli import guarded, invoke
+from quorumquake.harness.core.crowding import Sample
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.requests import UNANSWERED
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.lockstep import merge_searches
 from tests.support.request_programs import drawn, program_of
@@ -184,6 +188,22 @@ def test_a_hang_is_shrunk_once_on_new_clusters_and_repeats_from_its_file(cluster
     again = command.run_fuzz(Path(finding.folder, "program.json"), {})  # the hang aborts nine other repetitions
     assert [each.signature for each in again.findings] == [finding.signature]
     assert not any(each.is_up for each in clusters)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("text", "ago_s", "code"),
+    [(HANGING, 0, ExitCode.UNKNOWN), (HANGING, 600, ExitCode.ANOMALY), (FATAL, 0, ExitCode.ANOMALY)],
+)
+def test_only_present_crowding_excuses_a_hang_and_none_a_crash(clusters, monkeypatch, text, ago_s, code):
+    def watching(add):
+        add(Sample(time.time_ns() - ago_s * SECOND, 5, idle=0, foreign=0.5))
+        return contextlib.nullcontext()
+
+    monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.session.watching_machine", watching)
+    result = search(monkeypatch, text, batches=1)
+    assert (result.exit_code, "50%" in result.crowding) == (code, True)
+    assert ("stuck-call on a crowded machine" in result.headline) == (code == ExitCode.UNKNOWN)
 
 
 @pytest.mark.long

@@ -1,0 +1,127 @@
+"""Decides how many clusters run side by side on a Docker engine, and gives each its cores, memory and subnet."""
+
+from __future__ import annotations
+
+import ipaddress
+import math
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from quorumquake.cluster.hosts.docker.capacity import Capacity
+from quorumquake.cluster.hosts.docker.memory_plan import PUBLISHED_DEBUG_INFO, MemoryNeed
+from quorumquake.cluster.tikv.layout import replicas_of
+from quorumquake.cluster.tikv.preload_room import PER_REPLICA, with_regions
+from quorumquake.harness.config.given_options import RESERVED_ADDRESSES
+from quorumquake.harness.config.option_types import AUTO_JOBS, MOST_JOBS
+from quorumquake.harness.config.options import SERVERS, RunSpec
+from quorumquake.harness.config.preload import Preload
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.text import count
+from quorumquake.harness.system.cores import as_ranges
+from quorumquake.harness.system.memory import amount
+from quorumquake.harness.system.slot import FEWEST_CORES, Slot
+
+CORES_PER_JOB: Final = 4  # often two physical cores
+_BENCHMARKS: Final = ipaddress.IPv4Network("198.18.0.0/15")  # RFC 2544 reserves it; the default subnet is its start
+_ADDED_STORES: Final = 3  # a round may draw more stores than the options of the search have
+
+
+class Demand(NamedTuple):
+    """The bytes of memory and the addresses that a trial needs, and the value of ``--subnet``."""
+
+    memory: int
+    addresses: int
+    subnet: str
+
+    @staticmethod
+    def of(spec: RunSpec, clusters: int = 1, added_stores: int = 0) -> Demand:
+        """Return the demand of a trial in Docker that holds so many clusters at once."""
+        servers = spec.docker
+        assert servers is not None
+        nodes, stores = servers.pd + servers.kv + added_stores, servers.kv + added_stores
+        debug_info = PUBLISHED_DEBUG_INFO if servers.debug_info == "keep" else 0  # otherwise a job can drop it
+        preloaded = with_regions(Preload.of(spec.preload), [{}]).regions * replicas_of(servers) * PER_REPLICA
+        need = MemoryNeed(clusters * nodes, clusters * stores, debug_info, preloaded)
+        return Demand(need.with_harness, clusters * (nodes + RESERVED_ADDRESSES), servers.subnet)
+
+    @staticmethod
+    def of_round(sample: RunSpec, *, in_lockstep: bool = False) -> Demand:
+        """Return the demand of a search, given the run of a usual round. A round in lockstep has two clusters."""
+        return Demand.largest([Demand.of(sample, added_stores=_ADDED_STORES), Demand.of(sample, 1 + in_lockstep)])
+
+    @staticmethod
+    def largest(demands: Iterable[Demand]) -> Demand:
+        """Return a demand that covers each of these, which have the same subnet."""
+        return Demand._make(map(max, zip(*demands, strict=True)))
+
+
+class JobPlan(NamedTuple):
+    """A slot for each job, and the plan in one line. A single job has no slot, but the whole machine."""
+
+    slots: tuple[Slot, ...]
+    sentence: str
+
+    def lines(self) -> list[str]:
+        """Return the sentence, and a line for each slot."""
+        places = (f"{slot.subnet}, cores {as_ranges(slot.cores) or 'shared'}" for slot in self.slots)
+        return [self.sentence, *(f"  job {number}: {place}" for number, place in enumerate(places, start=1))]
+
+
+def plan_jobs(capacity: Capacity, demand: Demand, asked: int = AUTO_JOBS, most: float = MOST_JOBS) -> JobPlan:
+    """Divide an engine among the ``asked`` number of jobs, or among as many as fit, but among ``most`` at most.
+
+    Raises:
+        UsageError: the subnet is too small for the asked number.
+    """
+    cores = min(len(capacity.cores), capacity.quota)
+    subnets = _most_subnets(capacity, demand)
+    fitting, limit = min(
+        (cores // CORES_PER_JOB, "the cores allow"),
+        (capacity.memory // demand.memory, "the memory allows"),
+        (subnets, "the subnet allows"),
+        (MOST_JOBS if capacity.can_pin else 1, "an engine without cpusets allows"),
+        key=lambda each: each[0],
+    )
+    jobs = int(max(min(asked or fitting, most), 1))
+    why = "as --jobs asks" if jobs == asked else f"{limit} no more" if jobs >= fitting and not asked else ""
+    free = f" and {amount(capacity.memory)} of free memory" if capacity.memory else ""
+    engine = f"{cores:g} core{'' if cores == 1 else 's'}{free}"
+    if jobs == 1:
+        return JobPlan((), "; ".join(filter(None, (f"1 job at a time on {engine}", why))))
+    if jobs > subnets:
+        raise UsageError(f"subnet {demand.subnet} is too small for {jobs} jobs: give a larger one, or fewer --jobs")
+    size = len(capacity.cores) // jobs if capacity.can_pin else 0  # all get equally many, so that runs compare
+    share, memory = round(min(cores / jobs, size or math.inf), 2), capacity.memory // jobs
+    common = Slot(jobs, (), share, capacity.is_local, memory, demand.subnet, disk=capacity.disk)
+    slots = tuple(
+        common._replace(cores=capacity.cores[number * size : (number + 1) * size], subnet=subnet)
+        for number, subnet in enumerate(_subnets(capacity, demand, jobs))
+    )
+    parts = [f"{jobs} jobs side by side on {engine}" + (f", each with {count(size, 'core')}" if size else ""), why]
+    if share < FEWEST_CORES:
+        parts.append(f"with fewer than {FEWEST_CORES} cores each, verdicts that rest on time may be unknown")
+    if 0 < memory < demand.memory:
+        parts.append(f"the memory may not suffice, because a job may need {amount(demand.memory)}")
+    return JobPlan(slots, "; ".join(filter(None, parts)))
+
+
+def _is_default(demand: Demand) -> bool:
+    return demand.subnet == SERVERS["subnet"].default
+
+
+def _most_subnets(capacity: Capacity, demand: Demand) -> int:
+    if _is_default(demand):
+        return len(_free_subnets(capacity))
+    return ipaddress.IPv4Network(demand.subnet).num_addresses >> (demand.addresses - 1).bit_length()
+
+
+def _subnets(capacity: Capacity, demand: Demand, jobs: int) -> list[str]:
+    """Return a subnet for each job. The user's is divided, because its neighbours may be real networks."""
+    if _is_default(demand):
+        return _free_subnets(capacity)[:jobs]
+    return [str(each) for each in ipaddress.IPv4Network(demand.subnet).subnets((jobs - 1).bit_length())][:jobs]
+
+
+def _free_subnets(capacity: Capacity) -> list[str]:
+    used = [ipaddress.IPv4Network(each, strict=False) for each in capacity.subnets]
+    return [str(each) for each in _BENCHMARKS.subnets(new_prefix=24) if not any(map(each.overlaps, used))]
