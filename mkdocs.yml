@@ -116,6 +116,7 @@ nav:
       - reference/hosts-file.md
       - reference/scenarios.md
       - reference/docker.md
+      - reference/jobs.md
       - reference/release-bugs.md
       - reference/topology.md
       - reference/server-settings.md

@@ -109,8 +109,7 @@ def watching_machine(add: Callable[[Sample], None], origin_ns: int = 0) -> Itera
     There are none while no container of this process is visible, as with a remote engine.
     """
     slot = current_slot()
-    # Without a slot, the containers may use cores that the harness may not.
-    meter = LoadMeter(slot.cores or range(os.cpu_count() or 1), Path(slot.disk) if slot.disk else None)
+    meter = LoadMeter(slot.cores, Path(slot.disk) if slot.disk else None)
     stop = threading.Event()
 
     def watch() -> None:

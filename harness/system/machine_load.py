@@ -40,10 +40,10 @@ class Counters(NamedTuple):
 
 
 class LoadMeter:
-    """Reads the counters of a machine. ``disk`` is a folder on the disk of the servers, and ``root`` has ``proc``."""
+    """Reads the counters of these cores, or else of all. ``disk`` is a folder on the disk of the servers."""
 
     def __init__(self, cores: Collection[int], disk: Path | None, root: Path = Path("/")) -> None:
-        self._cores = {f"cpu{each}" for each in cores}
+        self._cores = {f"cpu{each}" for each in cores} or {"cpu"}
         self._proc = root / "proc"
         self._disk_stat = None
         with contextlib.suppress(OSError):
