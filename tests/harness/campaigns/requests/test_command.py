@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import time
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -234,6 +235,38 @@ def test_a_hang_in_lockstep_blames_the_builds_that_hang(clusters, monkeypatch, h
 def test_a_crash_of_both_builds_does_not_make_the_tested_one_worse(clusters, monkeypatch):
     (finding,) = merge_searches([search(monkeypatch, FATAL, batches=1, against="old")]).findings
     assert (finding.broken_by, finding.is_worse) == ("A and B", False)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("text", [FATAL, HANGING])
+@pytest.mark.parametrize(("broken", "code"), [(["old"], 0), (["new"], 1), (["old", "new"], 1)])
+def test_a_round_only_reports_a_breakdown_of_the_base_alone(clusters, monkeypatch, text, broken, code):
+    ask = Sender.ask
+
+    async def ask_sound_build(self, lane, asked):
+        if self.cluster.version in broken or asked.call != "KvTxnHeartBeat":
+            return await ask(self, lane, asked)
+        return self.stores[lane].answer(asked)
+
+    monkeypatch.setattr(Sender, "ask", ask_sound_build)
+    monkeypatch.setattr(Cluster, "hangs", lambda self: self.version in broken)
+    monkeypatch.setattr(command, "run_fuzz", partial(command.run_fuzz, is_round=True))
+    result = search(monkeypatch, text, batches=2, version="new", against="old")
+    assert (result.exit_code, result.listed()[0].finding.only_reported) == (code, not code)
+
+
+@pytest.mark.long
+def test_a_continued_search_goes_on_shrinking_a_crash(clusters, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(request_session.RequestSession, "_time_to_shrink", lambda *_: 0)
+        first = search(patch, FATAL, batches=1)
+    (long,) = first.findings
+    assert (long.partly_shrunk, long.trace.program) == (True, program_of(FATAL))
+    monkeypatch.setattr(ahead.DrawsAhead, "draw", lambda *_: [program_of(PUT)])
+    monkeypatch.setattr(request_session.RequestSession, "_may_go_on", lambda _: False)
+    (short,) = command.run_fuzz(None, {"resume": first.folder}).findings
+    assert (short.partly_shrunk, len(short.trace.program.steps)) == (False, 4)
+    assert [str(each) for each in Path(first.folder).glob("finding-*")] == [short.folder]
 
 
 @pytest.mark.long
