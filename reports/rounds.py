@@ -37,7 +37,12 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
         headline += ", but the search is unknown"
     findings = [each.listed() for each in summary.findings] + [_accepted(each) for each in summary.known if each.covers]
     findings += [
-        ListedFinding(Finding(UNKNOWN, each, each), ExitCode.UNKNOWN, "in the search") for each in summary.blind
+        ListedFinding(
+            Finding(UNKNOWN, each, f"Valid rounds prove too little here, because {each}."),
+            ExitCode.UNKNOWN,
+            "in the search",
+        )
+        for each in summary.blind
     ]
     facts = _of_pull_request(summary) | (changed_facts(summary.changed_lines) if summary.changed_lines else {})
     if total_s := summary.testing_s + summary.overhead_s:
