@@ -1,7 +1,7 @@
 """Draws the programs of a storm.
 
 Grave bugs need several rare steps on one replica, which a random walk hardly finds. So a program begins as one of a few
-plots about one follower, and then loses and gains random steps. Any sequence of steps is lawful.
+plots about one follower, and then loses, gains and swaps random steps. Any sequence of steps is lawful.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ _WORDS: Final = {
     "ANY": ("CHANGE", "CHANGE", "CHANGE", "FAULT", "reconnect", "deliver"),
 }  # fmt: skip
 _PLACES: Final = (("a", "b", "b"), ("b", "a", "b"), ("b", "c", "c"), ("c", "b", "c"))
-_VARIED_ONE_IN: Final = 16  # steps is dropped, and as many get a random step before them
+_VARIED_ONE_IN: Final = 16  # steps is dropped; as many get a random step before them, or swap with the next
 
 
 def draw_program(stream: Stream, replicas: int, stores: int) -> list[StormStep]:
@@ -82,4 +82,8 @@ def draw_program(stream: Stream, replicas: int, stores: int) -> list[StormStep]:
             steps.append("ANY")
         if not stream.chance(1, _VARIED_ONE_IN):
             steps.append(step)
-    return parse_program(expand(";".join(steps)))
+    program = parse_program(expand(";".join(steps)))
+    for place in range(1, len(program)):
+        if stream.chance(1, _VARIED_ONE_IN):
+            program[place - 1 : place + 1] = program[place], program[place - 1]
+    return program

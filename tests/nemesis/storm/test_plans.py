@@ -2,6 +2,7 @@
 
 import itertools
 import tomllib
+from collections import Counter
 
 import pytest
 
@@ -10,6 +11,7 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.storm_steps import parse_program, program_text
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
+from quorumquake.nemesis.storm import draw
 from quorumquake.nemesis.storm.draw import draw_program
 from quorumquake.workloads.storm import Storm
 
@@ -27,6 +29,15 @@ def test_each_drawn_program_can_be_given_back_and_all_steps_occur(replicas, stor
         assert Storm({"ranges": 1, "program": program_text(steps)}, "test").program == steps
     assert {store for steps in programs for step in steps for store in step.stores} == set(range(1, stores + 1))
     assert len({step.verb for steps in programs for step in steps}) == 18
+
+
+def test_a_few_programs_have_neighbouring_steps_swapped(monkeypatch):
+    monkeypatch.setattr(draw, "_PLOTS", ("truncate a; wait; idle",))  # no random step is one of these
+    programs = ([step.verb for step in draw_program(Streams(seed)(), 3, 4)] for seed in range(300))
+    orders = Counter(" ".join(verbs) for verbs in programs)
+    assert orders["truncate wait idle"] > 150
+    assert orders["wait truncate idle"] > 0 < orders["truncate idle wait"]
+    assert not orders["idle wait truncate"]
 
 
 def test_steps_may_stand_on_their_own_lines():
