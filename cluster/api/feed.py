@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple, Protocol
+from typing import Literal, NamedTuple, Protocol
 
 from quorumquake.harness.core.feed import RowKind
 
@@ -34,6 +34,16 @@ class FeedLock(NamedTuple):
     key: bytes
     start_ts: int
     primary: bytes
+
+
+class FalseStart(NamedTuple):
+    """A subscription that ends ``after_us`` after its request, which is often during its first scan.
+
+    It deregisters its ``region`` or its whole ``request``, or its ``stream`` closes. The client discards its events.
+    """
+
+    ending: Literal["region", "request", "stream"]
+    after_us: int
 
 
 class Subscription(Protocol):
@@ -77,4 +87,12 @@ class ChangeFeed(Protocol):
 
     async def highest_safe_point(self) -> int:
         """Ask PD up to which timestamp anybody may have collected the garbage of our keys."""
+        ...
+
+
+class FalseStarts(Protocol):
+    """The ability of client-go's stores to end a subscription within microseconds."""
+
+    async def subscribe(self, start: bytes, end: bytes, checkpoint: int, first: FalseStart) -> Subscription:
+        """Subscribe as ``ChangeFeed`` does, but after a false start with the same range, store and connection."""
         ...

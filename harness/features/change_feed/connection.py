@@ -5,14 +5,17 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, cast
 
 from quorumquake.cluster.api import Store
-from quorumquake.cluster.api.feed import ChangeFeed
+from quorumquake.cluster.api.feed import ChangeFeed, FalseStart, FalseStarts, Subscription
 from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.core.feed import SafePoint
+from quorumquake.harness.core.rng import Stream
 
 PAGE: Final = 128  # keys in one read of a snapshot
+_FALSE_START_ONE_IN: Final = 3  # subscriptions
+_LONGEST_FALSE_START_US: Final = 50_000  # a scan takes from under a millisecond to seconds
 
 
 class FeedStore(Store, ChangeFeed, Protocol):
@@ -31,6 +34,8 @@ def now_s() -> float:
 class FeedConnection:
     """The client, the record and the tasks of a subscriber.
 
+    With ``false_starts``, the client must have that ability, and some subscriptions get one.
+
     Attributes:
         name_at: returns the name of the store at an address.
         numbers: the numbers of new subscriptions.
@@ -40,7 +45,13 @@ class FeedConnection:
     """
 
     def __init__(
-        self, store: FeedStore, record: FeedRecord, *, others_may_collect: bool, name_at: Callable[[str], str] = str
+        self,
+        store: FeedStore,
+        record: FeedRecord,
+        *,
+        others_may_collect: bool,
+        name_at: Callable[[str], str] = str,
+        false_starts: Stream | None = None,
     ) -> None:
         self.store = store
         self.record = record
@@ -50,6 +61,7 @@ class FeedConnection:
         self.ended = asyncio.Event()
         self.failure: BaseException | None = None
         self._others_may_collect = others_may_collect
+        self._false_starts = false_starts
         self._safe_point = 0
         # A TaskGroup would cancel them in the order of a set, and a seed would no longer decide the record.
         self._tasks: list[asyncio.Task[None]] = []
@@ -73,6 +85,15 @@ class FeedConnection:
             for task in self._tasks:
                 task.cancel()
             await asyncio.wait(self._tasks, timeout=1)
+
+    async def subscribe(self, start: bytes, end: bytes, checkpoint: int) -> Subscription:
+        """Ask the region of ``start`` for the commits above ``checkpoint``. Raises StoreError."""
+        draw = self._false_starts
+        if draw is None or not draw.chance(1, _FALSE_START_ONE_IN):
+            return await self.store.subscribe(start, end, checkpoint)
+        after_us = round(_LONGEST_FALSE_START_US ** (draw.between(0, 100) / 100))
+        first = FalseStart(draw.choice(("region", "request", "stream")), after_us)
+        return await cast("FalseStarts", self.store).subscribe(start, end, checkpoint, first)
 
     async def timestamp(self) -> int:
         """Get a new timestamp from PD. Raises StoreError."""

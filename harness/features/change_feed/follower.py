@@ -95,7 +95,7 @@ class Follower:
         silence_s = SILENCE_S
         while True:
             try:
-                subscription = await self._connection.store.subscribe(piece.start, piece.end, piece.position)
+                subscription = await self._connection.subscribe(piece.start, piece.end, piece.position)
             except StoreError as error:
                 piece.error = str(error) or error.word
             else:

@@ -6,7 +6,7 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from quorumquake.cluster.api.feed import FeedMessage
+from quorumquake.cluster.api.feed import FalseStart, FeedMessage
 from quorumquake.cluster.tikv.clients.client_go.protocol import GoReply, GoRequest
 from quorumquake.cluster.tikv.clients.driver.protocol import Request
 from quorumquake.cluster.tikv.clients.driver.store import DriverStore
@@ -25,9 +25,10 @@ class GoSubscription:
         self.region = 0
         self.store = ""
 
-    async def open(self, start: bytes, end: bytes, checkpoint: int) -> None:
+    async def open(self, start: bytes, end: bytes, checkpoint: int, first: FalseStart | None) -> None:
         """Ask PD for the region and its leader, and start to connect. ``receive`` reports a failure of the store."""
-        reply = await self._call("subscribe", ts=checkpoint, start=start, end=end)
+        fields = {"false_start": first.ending, "false_start_us": first.after_us} if first else {}
+        reply = await self._call("subscribe", ts=checkpoint, start=start, end=end, **fields)
         self.end = reply.end
         self.region = reply.region
         self.store = reply.address

@@ -17,6 +17,8 @@ class GoRequest(Request):
     seed: int = 0  # the seed of the request faults; 0 ends these faults
     held: Sequence[str] = ()  # the requests to TiKV that the program must hold back
     subscription: int = 0
+    false_start: str = ""  # the fields of a ``FalseStart`` of the feed
+    false_start_us: int = 0
     service: str = ""  # the owner of a safe point
     query: bytes = b""  # for the coprocessor, as JSON
     seconds: int = 0  # the lifetime of the service's safe point

@@ -8,7 +8,7 @@ from typing import Any, Final, cast
 import msgspec
 
 from quorumquake.cluster.api import ReadFrom, errors
-from quorumquake.cluster.api.feed import FeedLock
+from quorumquake.cluster.api.feed import FalseStart, FeedLock
 from quorumquake.cluster.api.requests import SENDING_PROCESS, Disturbed
 from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.cluster.tikv.access import PLAIN, Access
@@ -164,10 +164,12 @@ class GoStore(DriverStore):
 
     # The change feed. See ``cluster.api.feed.ChangeFeed``.
 
-    async def subscribe(self, start: bytes, end: bytes, checkpoint: int) -> GoSubscription:
+    async def subscribe(
+        self, start: bytes, end: bytes, checkpoint: int, first: FalseStart | None = None
+    ) -> GoSubscription:
         """Ask the region of ``start`` for the commits above ``checkpoint``, with their old values."""
         subscription = GoSubscription(self, next(self.stores.numbers))
-        await subscription.open(start, end, checkpoint)
+        await subscription.open(start, end, checkpoint, first)
         return subscription
 
     async def resolve_expired(self, start: bytes, end: bytes) -> list[FeedLock]:

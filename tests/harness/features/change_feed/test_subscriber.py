@@ -135,3 +135,14 @@ async def test_a_server_without_a_feed_ends_it_at_once(cluster):
         await asyncio.sleep(1)
         assert guest.subscriber.finish()
     assert "no change feed" in guest.all(Stuck)[0].sentence
+
+
+@on_cluster
+async def test_some_subscriptions_get_false_starts_of_each_kind_and_length(cluster):
+    store = Layer(cluster.store("subscriber"))
+    store.subscribe = lambda *arguments: asyncio.sleep(0, arguments[3:])
+    connection = FeedConnection(store, FeedRecord(PREFIX, print), others_may_collect=False, false_starts=Streams(1)())
+    firsts = [first for _ in range(300) for first in await connection.subscribe(b"a", b"b", 1)]
+    assert 50 < len(firsts) < 150
+    assert {each.ending for each in firsts} == {"region", "request", "stream"}
+    assert {len(str(each.after_us)) for each in firsts} == {1, 2, 3, 4, 5}

@@ -35,6 +35,7 @@ type Subscription struct {
 	connect func() (*txnkv.Client, error)
 	Ctx     context.Context // ends when it is closed
 	Close   context.CancelFunc
+	first   falseStart
 	queue   chan []byte // each is a feedMessage in msgpack
 }
 
@@ -86,6 +87,7 @@ func (s *Subscription) Open(ctx context.Context, r *protocol.Request, answer *pr
 		Request:      &cdcpb.ChangeDataRequest_Register_{Register: &cdcpb.ChangeDataRequest_Register{}},
 	}
 	asked.StartKey, asked.EndKey = access.CodecOf(kv).EncodeRegionRange(start, end)
+	s.first = falseStart{r.FalseStart, time.Duration(r.FalseStartUS) * time.Microsecond}
 	go s.follow(store.Address, feedDecoder{asked, access.CodecOf(kv)})
 	answer.Region, answer.End, answer.Address = region.Meta.Id, end, store.Address
 	return nil
@@ -110,7 +112,7 @@ func (s *Subscription) stream(address string, decoder feedDecoder) error {
 		return err
 	}
 	defer conn.Close()
-	events, err := cdcpb.NewChangeDataClient(conn).EventFeed(s.Ctx)
+	events, err := s.first.openStream(s.Ctx, cdcpb.NewChangeDataClient(conn), *decoder.asked)
 	if err != nil {
 		return err
 	}

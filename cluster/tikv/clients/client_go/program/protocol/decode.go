@@ -111,6 +111,10 @@ func (r *Request) readAddition(d *decoder, name []byte) {
 		r.Held = takeList(d, msgp.ReadStringBytes)
 	case "subscription":
 		r.Subscription = take(d, msgp.ReadUint64Bytes)
+	case "false_start":
+		r.FalseStart = take(d, msgp.ReadStringBytes)
+	case "false_start_us":
+		r.FalseStartUS = take(d, msgp.ReadInt64Bytes)
 	case "service":
 		r.Service = take(d, msgp.ReadStringBytes)
 	case "seconds":

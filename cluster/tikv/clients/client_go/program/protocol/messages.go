@@ -110,6 +110,8 @@ type Request struct {
 	Seed            uint64
 	Held            []string
 	Subscription    uint64
+	FalseStart      string // how a subscription ends that precedes the one to open
+	FalseStartUS    int64  // and after how long
 	Service         string
 	Seconds         int64
 	Query           []byte
