@@ -27,7 +27,7 @@ _TEMPLATE: Final = """
 {% if restores %}<h3>Restores</h3>
 <ul>{% for each in restores %}<li>{{ each }}</li>{% endfor %}</ul>{% endif %}
 {% if mishaps %}<h3>Failures and pauses</h3>
-<p>Faults may cause these, so they are no anomalies.</p>
+<p>Faults or the harness cause these, so they are no anomalies.</p>
 <ul>{% for each in mishaps %}<li>{{ each }}</li>{% endfor %}</ul>{% endif %}
 {% if figure %}<div class="scroll">{{ figure(seen.causes) }}</div>
 <p class="caption">Lag: how long ago PD gave out the oldest timestamp above the checkpoint. A disaster would lose the
@@ -45,6 +45,7 @@ def backup_sections(results: Results) -> list[Section]:
         gist += f" The checkpoint's worst lag was {duration(max(lag for _, lag in lags))}."
     mishaps = [(time, f"a {what} failed: {error}") for time, what, error in details["errors"]]
     mishaps += [(time, f"the log backup paused: {reason}") for time, reason in details["pauses"]]
+    mishaps += [(time, "the harness replaced the task of the log backup") for time in details.get("removals_ns", ())]
     values = {
         "summary": _summary(details),
         "rows": [(words, f"{details['judged'].get(name, 0):,}") for name, words in _ROWS.items()],

@@ -23,7 +23,7 @@ from quorumquake.harness.core.verdict import Verdict
 T = TypeVar("T")
 
 NAME: Final = "tikv-backups"
-_LISTED: Final = 20  # restores, failures and pauses in the results
+_LISTED: Final = 20  # restores, failures, pauses and removals in the results
 
 
 class BackupChecker:
@@ -101,6 +101,7 @@ def _details(
         "ingests": dict(Counter(each.outcome for each in _all(backups.Ingested, entries))),
         "errors": [[each.time_ns, each.what, printable(each.error, 300)] for each in failures[:_LISTED]],
         "pauses": [[each.time_ns, printable(each.reason, 300)] for each in _all(backups.Paused, entries)[:_LISTED]],
+        "removals_ns": [each.time_ns for each in _all(backups.Removed, entries)[:_LISTED]],
         "restores": [_restore(each, log, is_bank=is_bank) for each in restores[-_LISTED:]],
         "lags_ns": thinned(log.lags, 0),
     }

@@ -70,9 +70,10 @@ class CopyCheck:
         return reduce(xor, crcs, 0), len(crcs), total
 
     def check_restore(self, restored: Restored, missing: Iterable[Write]) -> None:
-        """Compare each replica with the commits. The writes that are ``missing`` from the log are reported already."""
+        """Compare each replica with the commits. A key whose newest write is ``missing`` is reported already."""
         state = self._versions.state(restored.ts)
-        reported = {each.key for each in missing if restored.since < each.commit_ts <= restored.ts}
+        in_log = (each for each in missing if each.commit_ts > restored.since)
+        reported = {each.key for each in in_log if self._versions.is_newest(each, restored.ts)}
         unclear = self._versions.unclear_keys(restored.ts)
         differences = [(view, key) for view in restored.views for key in _differences(view, state, reported)]
         certain = [(view, key) for view, key in differences if key not in unclear]

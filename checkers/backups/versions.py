@@ -57,6 +57,11 @@ class Versions:
         """Return the keys that have a value at ``ts``."""
         return {key: value for key, value in (self.began.values | self.changes(0, ts)).items() if value != ABSENT}
 
+    def is_newest(self, write: Write, ts: int) -> bool:
+        """Return whether a snapshot at ``ts`` shows this committed write."""
+        writes = self._by_key[write.key]
+        return bisect_right(writes, ts, key=COMMIT_TS) == bisect_right(writes, write.commit_ts, key=COMMIT_TS)
+
     def unclear_keys(self, ts: int, since: int = 0) -> set[str]:
         """Return the keys whose value at ``ts`` is unknown. With ``since``, add those that an increment may have."""
         keys: set[str] = set()

@@ -10,6 +10,9 @@ from typing import Final
 
 from quorumquake.checkers.backups.log import OVERWRITTEN
 from quorumquake.checkers.shipped.record import RunRecord
+from quorumquake.harness.core.backups import BACKUPS
+from quorumquake.harness.core.feed import Tick
+from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.time import LOGICAL_BITS, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import open_regular, read_if_sound
@@ -18,6 +21,7 @@ _NAME_OF_STORE: Final = re.compile(r"[\w-]+")  # it becomes part of a path
 _FAILED: Final = b"backup steam do flush fail"  # spelled as in TiKV
 _DONE: Final = b"log backup flush done"
 _STARTED: Final = b"Welcome to TiKV"
+_DROPPED: Final = b"backup stream unregister task"
 _QUEUED: Final = b"backup stream trigger flush task"
 _TAKEN: Final = b"min_ts prepared for flushing"
 _WITHOUT_TS: Final = b"[flush_ts=0]"
@@ -26,11 +30,27 @@ _FILE_WITHOUT_TS: Final = f"{0:016X}-"  # the name begins with the flush's times
 
 def announced_retried_flush(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether the store's last successful flush before the announcement was a retry: tikv#19897."""
-    origin = read_if_sound(record.folder.origin, dict[str, int]) if record.folder else None
-    if not origin or "epoch_ns" not in origin or anomaly.end_ns is None:
+    if (origin_ns := _origin_ns(record)) is None or anomaly.end_ns is None:
         return False
-    until_s = (origin["epoch_ns"] + anomaly.end_ns) / SECOND
+    until_s = (origin_ns + anomaly.end_ns) / SECOND
     return _log_shows(anomaly, record, lambda log: _last_flush_was_retry(log, until_s))
+
+
+def announced_for_dropped_task(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether a flush announced a checkpoint from before the store had dropped the task and its unsaved data.
+
+    The checkpoints of the next task are newer, so a write that its first scan misses is no match.
+    """
+    origin_ns, timestamps = _origin_ns(record), anomaly.about.timestamps
+    if origin_ns is None or anomaly.end_ns is None or not timestamps:
+        return False
+    until_s = (origin_ns + anomaly.end_ns) / SECOND
+
+    def is_shown(log: Iterable[bytes]) -> bool:
+        dropped_s = _drop_before_last_flush(log, until_s)
+        return dropped_s > 0 and timestamps[0] < _timestamp_after(record, round(dropped_s * SECOND) - origin_ns)
+
+    return _log_shows(anomaly, record, is_shown)
 
 
 def committed_behind_queued_flush(anomaly: Anomaly, record: RunRecord) -> bool:
@@ -52,6 +72,23 @@ def flushed_without_timestamp(anomaly: Anomaly, record: RunRecord) -> bool:
     return overwrote_flush_without_timestamp(anomaly, record) or _log_shows(
         anomaly, record, lambda log: any(_TAKEN in line and _WITHOUT_TS in line for line in log)
     )
+
+
+def _origin_ns(record: RunRecord) -> int | None:
+    origin = read_if_sound(record.folder.origin, dict[str, int]) if record.folder else None
+    return origin.get("epoch_ns") if origin else None
+
+
+def _timestamp_after(record: RunRecord, time_ns: int) -> int:
+    """Return the first timestamp that the coordinator asked for after this time; 0 if it got none.
+
+    Faults move the clock of PD, so the physical part of a timestamp does not say when PD gave it out.
+    """
+    with contextlib.suppress(UnusableRecord):
+        later = (each.ts for each in BACKUPS.read(record.folder) if isinstance(each, Tick) and each.time_ns > time_ns)
+        first = next(later, 0)
+        return next((ts for ts in later if ts > first), 0)
+    return 0
 
 
 def _log_shows(anomaly: Anomaly, record: RunRecord, is_shown: Callable[[Iterable[bytes]], bool]) -> bool:
@@ -90,3 +127,17 @@ def _last_flush_was_retry(log: Iterable[bytes], until_s: float) -> bool:
             was_retry = has_failed if _DONE in line else was_retry
             has_failed = _FAILED in line
     return was_retry
+
+
+def _drop_before_last_flush(log: Iterable[bytes], until_s: float) -> float:
+    """Return when the store had last dropped the task before its last successful flush; 0 if it had not."""
+    dropped_s = before_flush_s = 0.0
+    for line in log:
+        if _DROPPED in line or _DONE in line or _STARTED in line:
+            if _time_s(line) > until_s:
+                break
+            if _DONE in line:
+                before_flush_s = dropped_s
+            else:
+                dropped_s = _time_s(line) if _DROPPED in line else 0.0
+    return before_flush_s

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from quorumquake.checkers.requests.raw import DELETE_MARK
+from quorumquake.checkers.shipped.stale_old_value import WRONG_OLD_VALUE, sent_cached_values_in_program
 from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.checkers.store.programs import CRASH, STUCK, Violation, judge
 from quorumquake.harness.core.known import Recognition, contains
@@ -220,15 +221,21 @@ def _is_repeated_shared_lock(case: _Case) -> bool:
 
 
 def _lost_values_in_retry(case: _Case) -> bool:
-    """Return whether the store gave right values in the answer that was lost, and none in its answer to the retry."""
-    values = dict(case.outcome.values)
+    """Return whether the store gave right values in each answer that was lost, and none in its answer to the retry."""
+    rows = case.trace.rows()
+    outcomes = (_with_lost_values(step, out) if step.call == "shared-lock" else out for _, step, out in rows)
+    return judge(Trace(case.trace.program, tuple(outcomes))) is None
+
+
+def _with_lost_values(step: Step, outcome: StepOutcome) -> StepOutcome:
+    values = dict(outcome.values)
     answered: dict[str, list[str]] = {}
-    for each in sorted(case.outcome.exchanges, key=lambda each: each.first):
-        if (each.txn, each.request, each.answer) == (case.step.txn, "shared-lock", "accepted"):
+    for each in sorted(outcome.exchanges, key=lambda each: each.first):
+        if (each.txn, each.request, each.answer) == (step.txn, "shared-lock", "accepted"):
             for key, value in each.values:
                 answered.setdefault(key, []).append(value)
     lost = {key: said[0] for key, said in answered.items() if values.get(key) == said[-1] == ABSENT}
-    return case.is_valid_with(replace(case.outcome, values=tuple((values | lost).items())))
+    return replace(outcome, values=tuple((values | lost).items()))
 
 
 def _is_open_reverse_scan(case: _Case) -> bool:
@@ -253,6 +260,10 @@ _MATCHERS: Final[dict[str, tuple[Callable[[_Case], bool], Callable[[_Case], bool
     "unlisted-check": (_is_false_failure_with_check, _failed_at_unlisted_check),
     "repeated-shared-lock": (_is_repeated_shared_lock, _lost_values_in_retry),
     "open-reverse-scan": (_is_open_reverse_scan, _asked_no_region),
+    "feed-stale-old-value": (
+        lambda case: case.violation.rule == WRONG_OLD_VALUE,
+        lambda case: sent_cached_values_in_program(case.trace),
+    ),
 }
 # The findings that a program can match.
 PROVABLE: Final = frozenset(("late-lock-panic", "deleted-key-ttl", *_MATCHERS))

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.register.raw import DENIED_SWAP
 from quorumquake.checkers.shipped.log_backup import (
+    announced_for_dropped_task,
     announced_retried_flush,
     committed_behind_queued_flush,
     flushed_without_timestamp,
@@ -168,6 +169,7 @@ _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
     "feed-stale-old-value": sent_cached_value_in_run,
     "early-log-checkpoint": announced_retried_flush,
     "queued-flush": committed_behind_queued_flush,
+    "checkpoint-of-dropped-task": announced_for_dropped_task,
     "overwritten-log-metadata": overwrote_flush_without_timestamp,
     "early-sync": _declared_sync_with_gap,
     "unprotected-rollback": _rolled_back_optimistic_primary,

@@ -109,6 +109,12 @@ class Paused(feed.Line):
     reason: str
 
 
+class Removed(feed.Line):
+    """The coordinator has removed the task. The next one starts at the last checkpoint, and adds to the same files."""
+
+    time_ns: int
+
+
 class Waited(feed.Line):
     """After the faults, the checkpoint of the log backup is still behind.
 
@@ -187,5 +193,6 @@ class Failed(feed.Line):
 
 OfClients = feed.Attempt | feed.Outcome | feed.SafePoint
 OfRun = feed.Began | feed.Tick | feed.Stuck | feed.Complete | Settled
-Entry = OfClients | OfRun | Flushed | Announced | Paused | Waited | Summed | Restored | Ingested | Found | Failed
+OfLog = Flushed | Announced | Paused | Removed | Waited
+Entry = OfClients | OfRun | OfLog | Summed | Restored | Ingested | Found | Failed
 BACKUPS: Final = Record[Entry]("backups.jsonl", Entry)

@@ -102,7 +102,6 @@ TRIGGERS: Final = (
         steps=("lose", "repeat"),
         requests=("held", "lost", "late"),
     ),
-    Trigger("feed-stale-old-value", "the change feed in programs", _PROGRAMS, {_FEED: (True,)}, {_FEED: False}),
     Trigger(
         "skipped-one-phase-lock",
         "one-phase commits in weak-reads",

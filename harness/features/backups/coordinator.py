@@ -75,20 +75,24 @@ class Coordinator:
         values = self._record.digests(each for view in snapshot.views for each in view.values)
         self._record.add(Began(ts, values, self._record.prefix.decode("latin-1")))
         await _insist(partial(connection.call, "start", ts=ts), "start the log backup")
-        self._log = LogTask(connection, ts)
+        self._log = LogTask(connection, ts, self._streams("tasks"))
         self._restores = Restores(connection, self._log, self._streams("restores"), keeps_first=self._upgrades)
         self._ingests = Ingests(connection, self._streams("ingests"))
         self._held = ts - 1
 
-    async def run(self, bound_ms: int, *, changes_regions: bool) -> None:
-        """Work until the last restore is recorded. After the faults, the checkpoint may stand for ``bound_ms``."""
+    async def run(self, bound_ms: int, *, has_churn: bool) -> None:
+        """Work until the last restore is recorded. After the faults, the checkpoint may stand for ``bound_ms``.
+
+        With ``has_churn``, it also changes the regions of its ingests, and replaces the task of the log backup.
+        """
         if self._is_closed:
             return
         try:
             async with asyncio.TaskGroup() as group:
                 duties = [group.create_task(each) for each in (*self._log.duties(), self._tick(), self._hold())]
                 work = [self._restores.run(), self._ingests.run()]
-                work += [self._ingests.change_regions(self._faults)] if changes_regions else []
+                if has_churn:
+                    work += [self._ingests.change_regions(self._faults), self._log.replace_now_and_then()]
                 await asyncio.wait([group.create_task(each) for each in work])
                 await self._may_finish.wait()
                 await self._restore_all(bound_ms)

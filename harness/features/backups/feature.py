@@ -111,8 +111,8 @@ class Backups(RecordsCommits):
         assert self._coordinator is not None
         self._connection.now = clock.now
         bound_ms = facilities_of(self.run.cluster).timers().bound_ms + MARGIN * (FLUSH_MS + RESOLVE_MS)
-        # Only under churn do the probes excuse a region that such a change holds up.
-        return self._coordinator.run(bound_ms, changes_regions=needs_setup(self.spec.nemesis, Setup.CHURN))
+        # Only under churn do the probes excuse a region that a change holds up. Other runs keep an undisturbed lag.
+        return self._coordinator.run(bound_ms, has_churn=needs_setup(self.spec.nemesis, Setup.CHURN))
 
     def end_main_phase(self) -> None:
         self._connection.main_is_over.set()

@@ -1,4 +1,4 @@
-"""Drives the task of the log backup, as TiDB does."""
+"""Drives the task of the log backup, as TiDB does, and replaces it, as an operator does."""
 
 from __future__ import annotations
 
@@ -6,13 +6,26 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, NoReturn
 
-from quorumquake.harness.core.backups import POLL_MS, Announced, Flushed, Paused, Span, StoredRow, Waited, value_text
+from quorumquake.harness.core.backups import (
+    POLL_MS,
+    Announced,
+    Flushed,
+    Paused,
+    Removed,
+    Span,
+    StoredRow,
+    Waited,
+    value_text,
+)
+from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.features.backups.connection import CALL_S, CallFailed, Connection
 
 _LOOK_S: Final = 0.5  # a wrong checkpoint shows only until the next flush
 _ANNOUNCE_S: Final = 1.0
 _RESOLVE_S: Final = 3.0
 _MOST_BOUNDS: Final = 3  # of waiting, if obstacles keep interrupting the bound
+_LIFETIME_S: Final = (20, 50)  # of a task that is replaced; a store first flushes it after 8 to 13 s
+_GAPS_S: Final = (0.0, 0.1, 2.0)  # between two tasks
 
 
 class LogTask:
@@ -23,9 +36,11 @@ class LogTask:
         published: the checkpoint that the stores can see in PD.
     """
 
-    def __init__(self, connection: Connection, began_ts: int) -> None:
+    def __init__(self, connection: Connection, began_ts: int, draw: Stream) -> None:
         self._connection = connection
         self._record = connection.record
+        self._draw = draw
+        self._must_remove = self._must_start = False
         self._spans: list[Span] = []
         self._obstacles: dict[str, str] = {}  # by duty, what has hindered it since the last entry ``Waited``
         self._last: dict[str, str] = {}  # the same for its last turn
@@ -64,7 +79,25 @@ class LogTask:
             self.checkpoint = min(span.ts for span in spans)
         return reply.error
 
+    async def replace_now_and_then(self) -> None:
+        """Let a new task replace the old one from time to time, until the main phase is over."""
+        while await self._connection.goes_on(self._draw.between(*_LIFETIME_S)):
+            self._must_remove = not self._must_start
+
+    async def _replace(self) -> None:
+        """Make the calls that are due. Each may be repeated, so after CallFailed the next turn goes on."""
+        connection = self._connection
+        if self._must_remove:
+            await connection.call("remove")
+            self._must_remove, self._must_start = False, True
+            self._record.add(Removed(connection.now()))
+            await asyncio.sleep(self._draw.choice(_GAPS_S))
+        if self._must_start:
+            await connection.call("start", ts=self.published)
+            self._must_start = False
+
     async def _announce(self) -> str:
+        await self._replace()  # in this duty, so that no announcement leaves a key of a removed task
         ts = self.checkpoint
         pause = (await self._connection.call("announce", ts=ts)).pause
         self.published = ts

@@ -69,7 +69,8 @@ def test_a_true_record_matches_its_finding(name):
 
 
 def test_each_matcher_has_a_true_record_and_an_entry():
-    assert {name.split()[0] for name in RECORDS.traces} | {"late-lock-panic", "deleted-key-ttl"} == PROVABLE
+    tested_elsewhere = {"late-lock-panic", "deleted-key-ttl", "feed-stale-old-value"}
+    assert {name.split()[0] for name in RECORDS.traces} | tested_elsewhere == PROVABLE
     assert shipped_findings().keys() >= PROVABLE
 
 
@@ -112,6 +113,19 @@ NEAR_MISSES = {
     "another read is wrong too": with_outcome("open-reverse-scan", 2, values=(("a", ""),)),
     "a stuck program also has a wrong read": with_outcome(f"{PRIMARY} after a read", 5, values=(("c", "0"),)),
 }
+
+
+@pytest.mark.parametrize(("lost_value", "relation"), [("0", "matches"), ("", "resembles")])
+def test_a_program_may_meet_the_repeated_shared_lock_twice(lost_value, relation):
+    trace = RECORDS.traces["repeated-shared-lock"]
+    *before, first, closing = trace.outcomes
+    answers = (
+        Exchange("shared-lock", 1, "accepted", 1, at, at, "a", values=(("a", value),))
+        for at, value in enumerate((lost_value, ""), start=5)
+    )
+    second = replace(first, values=(("a", ""),), locked="a", exchanges=tuple(answers))
+    program = replace(trace.program, steps=(*trace.program.steps, Step(1, "shared-lock", "a", "values")))
+    assert label(Trace(program, (*before, first, second, closing))) == ("repeated-shared-lock", relation)
 
 
 @pytest.mark.parametrize("cause", NEAR_MISSES)

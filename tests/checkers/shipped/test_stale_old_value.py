@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.feed.checker import anomalies_in
+from quorumquake.checkers.shipped.programs import recognise_program
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import recognise_anomaly
-from quorumquake.checkers.shipped.stale_old_value import WRONG_OLD_VALUE, sent_cached_values_in_program
 from quorumquake.checkers.store.programs import judge
 from quorumquake.harness.core import feed
 from quorumquake.harness.core.op import INVOKE, Op
@@ -61,8 +61,8 @@ PROGRAMS = {
 
 @pytest.mark.parametrize(("trace", "is_proved"), PROGRAMS.values(), ids=PROGRAMS)
 def test_a_program(trace, is_proved):
-    assert judge(trace).rule == WRONG_OLD_VALUE
-    assert sent_cached_values_in_program(trace) == is_proved
+    label = recognise_program(trace.program, trace.outcomes, judge(trace), ["8.5.8"])
+    assert (label.id, label.relation) == ("feed-stale-old-value", "matches" if is_proved else "resembles")
 
 
 def lock(sent, for_update_ts, store="one", error="", commit_ts=0, **fields):

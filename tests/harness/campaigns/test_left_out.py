@@ -62,12 +62,8 @@ def drawn(tally, *options, workload=None):
 
 def test_the_default_release_keeps_all_that_has_a_proof():
     tally, said = search("v8.5.4")
-    assert {each.finding for each in tally.left_out} == {
-        "feed-stale-old-value",
-        "read-index-panic",
-        "hidden-lock",
-        "pd-leader-hangs",
-    }
+    assert {each.finding for each in tally.left_out} == {"read-index-panic", "hidden-lock", "pd-leader-hangs"}
+    assert (True,) in drawn(tally, "change-feed", workload=FUZZ)
     assert "pd#10746" in said
     assert {locks for feed, locks in drawn(tally, "change-feed", "locks") if feed} & {"pessimistic", "fair", "mixed"}
     assert {("pessimistic",), ("fair",)} <= drawn(tally, "locks")

@@ -33,6 +33,8 @@ class Model:
         self.pause = ""
         self.locks = 0
         self.failing = set()
+        self.calls = []  # those that change the task, with their timestamps
+        self.has_task = False
         self.outcomes = {}
         self.lowest_of_stores = 2**63
         connection = Connection(self.ask, self.record)
@@ -50,15 +52,20 @@ class Model:
     async def split_region(self, key):
         return Evidence(verified=True)
 
+    merge_region = transfer_region = split_region
+
     async def ask(self, op, limit_s, **fields):
         await asyncio.sleep(0.01)
         reply = {}
+        if op in ("start", "remove", "announce") and op not in self.failing:
+            self.calls.append((op, fields.get("ts")))
+            self.has_task = self.has_task if op == "announce" else op == "start"
         if op in self.failing:
             reply = {"error": "no answer"}
         elif op == "timestamp":
             reply = {"ts": self.now()}
         elif op == "advance":
-            self.checkpoint = self.checkpoint if self.is_stuck or self.pause else self.now()
+            self.checkpoint = self.checkpoint if self.is_stuck or self.pause or not self.has_task else self.now()
             reply = {"spans": [OfRange(PREFIX, self.record.end, "kv1", self.checkpoint)]}
         elif op == "resume":
             self.pause = ""
@@ -75,13 +82,13 @@ class Model:
         return self.coordinator.recording().garbage_limit
 
 
-def carry_out(during, **options):
+def carry_out(during, has_churn=False, **options):
     """Run the coordinator beside a main phase, and return its record."""
 
     async def main():
         model = Model(**options)
         await model.coordinator.begin()
-        task = asyncio.create_task(model.coordinator.run(BOUND_MS, changes_regions=False))
+        task = asyncio.create_task(model.coordinator.run(BOUND_MS, has_churn=has_churn))
         await asyncio.sleep(20)
         await during(model)
         model.coordinator.finish()
@@ -136,6 +143,34 @@ def test_with_an_upgrade_the_last_restore_begins_with_the_first_backup(upgrades)
     assert (kinds.count("increment") <= 8) == upgrades
     assert sum(isinstance(each, backups.Restored) for each in record) > 5
     assert isinstance(record[-1], Complete)
+
+
+@pytest.mark.parametrize("has_churn", [False, True])
+def test_under_churn_each_new_task_continues_at_the_published_checkpoint(has_churn):
+    calls = []
+
+    async def during(model):
+        await asyncio.sleep(300)
+        calls.extend(model.calls)
+
+    record = carry_out(during, has_churn)
+    removals = [at for at, (op, _) in enumerate(calls[:-1]) if op == "remove"]
+    assert (len(removals) > 5) == has_churn
+    assert all((calls[at - 1][0], calls[at + 1]) == ("announce", ("start", calls[at - 1][1])) for at in removals)
+    assert len(judge(record).details["removals_ns"]) == len(removals)
+    assert isinstance(record[-1], Complete)
+
+
+@pytest.mark.parametrize("failing", ["remove", "start"])
+def test_a_replacement_that_outlasts_the_faults_is_completed_and_is_no_stall(failing):
+    async def during(model):
+        model.failing = {failing}
+        await asyncio.sleep(120)
+        asyncio.get_running_loop().call_later(BOUND_MS / 1000 + 5, model.failing.clear)
+
+    record = carry_out(during, has_churn=True)
+    assert isinstance(record[-1], Complete)
+    assert judge(record).counts == {}
 
 
 def test_a_paused_task_is_resumed_and_its_reason_is_kept():

@@ -30,6 +30,7 @@ func TestEachKeyHasItsHighestCheckpointInExactlyOneSpan(t *testing.T) {
 	for turn := range 500 {
 		announced := span{randomKeys(draw), uint64(turn/10 + draw.Intn(5)), "kv"}
 		p.raise(announced)
+		p.begin(keys{[]byte{0}, []byte{universe}}, 1) // a later task
 		for key := announced.Start[0]; key < announced.End[0]; key++ {
 			highest[key] = max(highest[key], announced.TS)
 		}

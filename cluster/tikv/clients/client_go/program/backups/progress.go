@@ -18,10 +18,13 @@ type progress struct {
 	cover []span
 }
 
+// begin has no effect on a later task, which continues the files of the first.
 func (p *progress) begin(all keys, ts uint64) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	p.cover = []span{{keys: all, TS: ts}}
+	if p.cover == nil {
+		p.cover = []span{{keys: all, TS: ts}}
+	}
 }
 
 func (p *progress) spans() []span {

@@ -109,6 +109,7 @@ var operations = map[string]func(*coordinator, context.Context, *request, *reply
 	"start":     (*coordinator).startTask,
 	"advance":   (*coordinator).advance,
 	"announce":  (*coordinator).announce,
+	"remove":    (*coordinator).removeTask,
 	"resume":    (*coordinator).resume,
 	"hold":      (*coordinator).hold,
 	"backup":    (*coordinator).backUp,

@@ -50,7 +50,7 @@ func (c *coordinator) below(ctx context.Context, prefix string) ([]*mvccpb.KeyVa
 	return got.GetKvs(), err
 }
 
-// startTask backs up all commits above r.TS. The stores watch the task's info, so that comes last.
+// startTask backs up all commits above r.TS, unless the task exists.
 func (c *coordinator) startTask(ctx context.Context, r *request, _ *reply) error {
 	task := brpb.StreamBackupTaskInfo{Name: c.Task, Storage: c.storage(), StartTs: r.TS, EndTs: math.MaxUint64}
 	info, err := task.Marshal()
@@ -58,10 +58,45 @@ func (c *coordinator) startTask(ctx context.Context, r *request, _ *reply) error
 		return err
 	}
 	c.progress.begin(c.all(), r.TS)
-	if err = c.put(ctx, c.taskKey("ranges", "/"+string(c.Start)), c.End); err != nil {
+	return c.ifTaskIsAt(ctx, 0, putOf(c.taskKey("ranges", "/"+string(c.Start)), c.End), putOf(c.taskKey("info", ""), info))
+}
+
+func putOf(key string, value []byte) *etcdserverpb.RequestOp {
+	put := &etcdserverpb.PutRequest{Key: []byte(key), Value: value}
+	return &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: put}}
+}
+
+// ifTaskIsAt makes changes if the task's info has this revision, which is 0 without a task. So a request that a stopped
+// PD carries out late cannot hit the next task.
+func (c *coordinator) ifTaskIsAt(ctx context.Context, revision int64, changes ...*etcdserverpb.RequestOp) error {
+	etcd, err := c.etcd()
+	if err != nil {
 		return err
 	}
-	return c.put(ctx, c.taskKey("info", ""), info)
+	isAt := &etcdserverpb.Compare{
+		Key:         []byte(c.taskKey("info", "")),
+		Target:      etcdserverpb.Compare_MOD,
+		TargetUnion: &etcdserverpb.Compare_ModRevision{ModRevision: revision},
+	}
+	_, err = etcd.Txn(ctx, &etcdserverpb.TxnRequest{Compare: []*etcdserverpb.Compare{isAt}, Success: changes})
+	return err
+}
+
+// removeTask deletes all keys of the task at once, as `br log stop` does. Its files stay.
+func (c *coordinator) removeTask(ctx context.Context, _ *request, _ *reply) error {
+	infos, err := c.below(ctx, c.taskKey("info", ""))
+	if err != nil || len(infos) == 0 {
+		return err
+	}
+	var deletes []*etcdserverpb.RequestOp
+	for _, kind := range []string{"info", "ranges", "pause", "checkpoint", "storage-checkpoint", "last-error"} {
+		start := []byte(c.taskKey(kind, ""))
+		all := &etcdserverpb.DeleteRangeRequest{Key: start, RangeEnd: kv.PrefixNextKey(start)}
+		deletes = append(deletes, &etcdserverpb.RequestOp{
+			Request: &etcdserverpb.RequestOp_RequestDeleteRange{RequestDeleteRange: all},
+		})
+	}
+	return c.ifTaskIsAt(ctx, infos[0].ModRevision, deletes...)
 }
 
 // advance returns the checkpoint of each range, and the files that are new since its last call.
