@@ -109,6 +109,7 @@ nav:
       - reference/backups.md
       - reference/change-feed.md
       - reference/leaks.md
+      - reference/excuses.md
       - reference/failpoints.md
       - reference/inside-stores.md
       - reference/planted-bugs.md
