@@ -10,18 +10,14 @@ from typing import Final
 
 from quorumquake.checkers.backups.log import OVERWRITTEN
 from quorumquake.checkers.shipped.record import RunRecord
-from quorumquake.harness.core.backups import BACKUPS
-from quorumquake.harness.core.feed import Tick
-from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.time import LOGICAL_BITS, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import open_regular, read_if_sound
 
 _NAME_OF_STORE: Final = re.compile(r"[\w-]+")  # it becomes part of a path
 _FAILED: Final = b"backup steam do flush fail"  # spelled as in TiKV
-_DONE: Final = b"log backup flush done"
-_STARTED: Final = b"Welcome to TiKV"
-_DROPPED: Final = b"backup stream unregister task"
+FLUSH_DONE: Final = b"log backup flush done"
+STARTED: Final = b"Welcome to TiKV"
 _QUEUED: Final = b"backup stream trigger flush task"
 _TAKEN: Final = b"min_ts prepared for flushing"
 _WITHOUT_TS: Final = b"[flush_ts=0]"
@@ -30,27 +26,10 @@ _FILE_WITHOUT_TS: Final = f"{0:016X}-"  # the name begins with the flush's times
 
 def announced_retried_flush(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether the store's last successful flush before the announcement was a retry: tikv#19897."""
-    if (origin_ns := _origin_ns(record)) is None or anomaly.end_ns is None:
+    if (origin_ns := origin_of(record)) is None or anomaly.end_ns is None:
         return False
     until_s = (origin_ns + anomaly.end_ns) / SECOND
-    return _log_shows(anomaly, record, lambda log: _last_flush_was_retry(log, until_s))
-
-
-def announced_for_dropped_task(anomaly: Anomaly, record: RunRecord) -> bool:
-    """Return whether a flush announced a checkpoint from before the store had dropped the task and its unsaved data.
-
-    The checkpoints of the next task are newer, so a write that its first scan misses is no match.
-    """
-    origin_ns, timestamps = _origin_ns(record), anomaly.about.timestamps
-    if origin_ns is None or anomaly.end_ns is None or not timestamps:
-        return False
-    until_s = (origin_ns + anomaly.end_ns) / SECOND
-
-    def is_shown(log: Iterable[bytes]) -> bool:
-        dropped_s = _drop_before_last_flush(log, until_s)
-        return dropped_s > 0 and timestamps[0] < _timestamp_after(record, round(dropped_s * SECOND) - origin_ns)
-
-    return _log_shows(anomaly, record, is_shown)
+    return log_shows(anomaly, record, lambda log: _last_flush_was_retry(log, until_s))
 
 
 def committed_behind_queued_flush(anomaly: Anomaly, record: RunRecord) -> bool:
@@ -59,7 +38,7 @@ def committed_behind_queued_flush(anomaly: Anomaly, record: RunRecord) -> bool:
         return False
     announced, first_commit = timestamps[0], timestamps[-1]
     before_s = ((announced - first_commit) >> LOGICAL_BITS) / 1000
-    return _log_shows(anomaly, record, lambda log: before_s < _waited_s(log, announced))
+    return log_shows(anomaly, record, lambda log: before_s < _waited_s(log, announced))
 
 
 def overwrote_flush_without_timestamp(anomaly: Anomaly, _: RunRecord) -> bool:
@@ -69,29 +48,18 @@ def overwrote_flush_without_timestamp(anomaly: Anomaly, _: RunRecord) -> bool:
 
 def flushed_without_timestamp(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether that bug is possible. Another store can overwrite a file before the harness has read it."""
-    return overwrote_flush_without_timestamp(anomaly, record) or _log_shows(
+    return overwrote_flush_without_timestamp(anomaly, record) or log_shows(
         anomaly, record, lambda log: any(_TAKEN in line and _WITHOUT_TS in line for line in log)
     )
 
 
-def _origin_ns(record: RunRecord) -> int | None:
+def origin_of(record: RunRecord) -> int | None:
+    """Return the time of the logs at which the history begins, in ns; None if it is unknown."""
     origin = read_if_sound(record.folder.origin, dict[str, int]) if record.folder else None
     return origin.get("epoch_ns") if origin else None
 
 
-def _timestamp_after(record: RunRecord, time_ns: int) -> int:
-    """Return the first timestamp that the coordinator asked for after this time; 0 if it got none.
-
-    Faults move the clock of PD, so the physical part of a timestamp does not say when PD gave it out.
-    """
-    with contextlib.suppress(UnusableRecord):
-        later = (each.ts for each in BACKUPS.read(record.folder) if isinstance(each, Tick) and each.time_ns > time_ns)
-        first = next(later, 0)
-        return next((ts for ts in later if ts > first), 0)
-    return 0
-
-
-def _log_shows(anomaly: Anomaly, record: RunRecord, is_shown: Callable[[Iterable[bytes]], bool]) -> bool:
+def log_shows(anomaly: Anomaly, record: RunRecord, is_shown: Callable[[Iterable[bytes]], bool]) -> bool:
     """Ask the log of the store that an anomaly names, or else that of each store. An unreadable one says no."""
     store = anomaly.about.node
     if record.folder is None or (store and not _NAME_OF_STORE.fullmatch(store)):
@@ -103,7 +71,8 @@ def _log_shows(anomaly: Anomaly, record: RunRecord, is_shown: Callable[[Iterable
     return False
 
 
-def _time_s(line: bytes) -> float:
+def logged_s(line: bytes) -> float:
+    """Return when Docker took a line of a log. Raises ValueError."""
     return dt.datetime.fromisoformat(line.partition(b" ")[0].decode()).timestamp()
 
 
@@ -112,8 +81,8 @@ def _waited_s(log: Iterable[bytes], min_ts: int) -> float:
     queued = None
     for line in log:
         if queued and _TAKEN in line and b"[min_ts=%d]" % min_ts in line:
-            return _time_s(line) - _time_s(queued)
-        if _QUEUED in line or _TAKEN in line or _STARTED in line:
+            return logged_s(line) - logged_s(queued)
+        if _QUEUED in line or _TAKEN in line or STARTED in line:
             queued = line if _QUEUED in line else None
     return 0
 
@@ -121,23 +90,9 @@ def _waited_s(log: Iterable[bytes], min_ts: int) -> float:
 def _last_flush_was_retry(log: Iterable[bytes], until_s: float) -> bool:
     has_failed = was_retry = False
     for line in log:
-        if _FAILED in line or _DONE in line or _STARTED in line:
-            if _time_s(line) > until_s:
+        if _FAILED in line or FLUSH_DONE in line or STARTED in line:
+            if logged_s(line) > until_s:
                 break
-            was_retry = has_failed if _DONE in line else was_retry
+            was_retry = has_failed if FLUSH_DONE in line else was_retry
             has_failed = _FAILED in line
     return was_retry
-
-
-def _drop_before_last_flush(log: Iterable[bytes], until_s: float) -> float:
-    """Return when the store had last dropped the task before its last successful flush; 0 if it had not."""
-    dropped_s = before_flush_s = 0.0
-    for line in log:
-        if _DROPPED in line or _DONE in line or _STARTED in line:
-            if _time_s(line) > until_s:
-                break
-            if _DONE in line:
-                before_flush_s = dropped_s
-            else:
-                dropped_s = _time_s(line) if _DROPPED in line else 0.0
-    return before_flush_s

@@ -11,8 +11,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.register.raw import DENIED_SWAP
+from quorumquake.checkers.shipped.dropped_task import announced_for_dropped_task
 from quorumquake.checkers.shipped.log_backup import (
-    announced_for_dropped_task,
     announced_retried_flush,
     committed_behind_queued_flush,
     flushed_without_timestamp,

@@ -28,9 +28,8 @@ from quorumquake.harness.core.backups import (
     crc64,
 )
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.feed import ABSENT, Attempt, Began, Complete, Outcome, Tick
+from quorumquake.harness.core.feed import ABSENT, Attempt, Began, Complete, Outcome
 from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -293,32 +292,6 @@ def test_a_commit_behind_a_queued_flush_is_another_bug(tmp_path, log, expected):
     record = RunRecord(history, {"TiKV": ["9.0.0-beta.2"]}, folder=RunFolder(tmp_path))
     label = recognise_anomaly(Anomaly(MISSING, [], "", facts=facts), record, {})
     assert (label.id, label.relation) == expected
-
-
-DROPPED, FLUSHED, STARTED = "backup stream unregister task", "log backup flush done", "Welcome to TiKV"
-
-
-@pytest.mark.parametrize(
-    ("lines", "checkpoint_s", "is_proved"),
-    [
-        ({20: DROPPED, 30: FLUSHED}, 19, True),
-        ({20: DROPPED, 30: FLUSHED, 31: STARTED, 32: DROPPED}, 19, True),
-        ({20: DROPPED, 30: FLUSHED}, 29, False),  # the checkpoint of the new task
-        ({19: FLUSHED, 20: DROPPED, 40: FLUSHED}, 19, False),  # the old task has announced it
-        ({20: DROPPED, 21: STARTED, 30: FLUSHED}, 19, False),
-        ({30: FLUSHED}, 19, False),
-    ],
-)
-def test_a_checkpoint_from_before_the_end_of_its_task_is_a_third_bug(tmp_path, lines, checkpoint_s, is_proved):
-    """The harness sees the checkpoint at 35 s. PD's timestamps have nothing to do with the clock of the log."""
-    folder = RunFolder(tmp_path)
-    folder.logs.mkdir()
-    folder.origin.write_text('{"epoch_ns": 0}')
-    (folder.logs / "kv1.log").write_text("".join(f"1970-01-01T00:00:{at}Z {text}\n" for at, text in lines.items()))
-    BACKUPS.append(folder, (Tick(at * SECOND, 1000 + at, is_main_phase=True) for at in range(50)))
-    facts = Facts(kind=ANNOUNCED, nodes=("kv1",), timestamps=(1000 + checkpoint_s, 1010))
-    label = label_on("8.5.8", Anomaly(MISSING, [], "", end_ns=35 * SECOND, facts=facts), tmp_path)
-    assert label == (("checkpoint-of-dropped-task", "matches") if is_proved else ("early-log-checkpoint", "resembles"))
 
 
 def label_on(version, anomaly, folder=None):
