@@ -16,6 +16,7 @@ from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.cluster.tikv.releases import release_of
 from quorumquake.cluster.tikv.versions import version_of_tikv
 from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.campaigns.fuzz.lockstep import servers_of
 from quorumquake.harness.campaigns.rounds.catalogue import SORTS, reserved_nemeses
 from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
 from quorumquake.harness.campaigns.rounds.deep_run import round_spec
@@ -65,6 +66,10 @@ def survey_engine(sample: RoundOrder, diff: Diff | None = None) -> EngineSurvey:
     with closing(Engine()) as engine:
         engine_id = engine.call_blocking(engine.api.info).get("ID", "")
         version = asyncio.run(_ask_version(engine, spec.docker))
+        if against := sample.lockstep.get("against"):
+            _, base = servers_of(spec.docker, against)
+            image = base.kv_image if ":" in against else f"{base.kv_image}:{base.version}"
+            asyncio.run(ensure_images(engine, [image], "name another build in --against"))
     if isinstance(plan.cluster, DockerCluster):
         plan.cluster.setup.version = version
     notes = list(notes_of([plan.cluster]))

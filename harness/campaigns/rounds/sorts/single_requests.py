@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
-from contextlib import closing
 from typing import Any, Final
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
-from quorumquake.cluster.hosts.docker.engine import Engine
-from quorumquake.cluster.hosts.docker.images import ensure_images
 from quorumquake.cluster.tikv.releases import OLDEST, is_older
-from quorumquake.harness.campaigns.fuzz.lockstep import servers_of
 from quorumquake.harness.campaigns.fuzz.trial import with_enough_stores
 from quorumquake.harness.campaigns.rounds.choices import SINGLE_REQUESTS, SMALL_LIMITS, version_in
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
@@ -47,15 +42,9 @@ class SingleRequests(Programs):
 
     def offer(self, sample: RoundOrder, plan: Plan, nemeses: Sequence[str]) -> Offer:
         """Raise a UsageError if the search has ``--against``, and could not compare the builds."""
-        del nemeses
-        if against := sample.lockstep.get("against"):
-            if is_older(sample.version, OLDEST):
-                raise UsageError(f"--against needs single requests, and TiKV {sample.version} is too old for them")
-            assert plan.spec.docker is not None
-            _, base = servers_of(plan.spec.docker, against)
-            image = base.kv_image if ":" in against else f"{base.kv_image}:{base.version}"
-            with closing(Engine()) as engine:
-                asyncio.run(ensure_images(engine, [image], "name another build in --against"))
+        del plan, nemeses
+        if sample.lockstep and is_older(sample.version, OLDEST):
+            raise UsageError(f"--against needs single requests, and TiKV {sample.version} is too old for them")
         return Offer()
 
     def draw(self, turn: Turn) -> Recipe:
