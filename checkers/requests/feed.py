@@ -6,6 +6,9 @@ nothing runs beside a request, so a program can demand more than a run:
 - A commit that a store has confirmed arrives before the row of a later write.
 - A commit without its prewrite is a missing write at once, and not only at the next resolved timestamp.
 - A repeated prewrite is whole, and a prewrite has no value exactly if it is a delete.
+- Each prewrite and each rollback is one that a request has made, and the commit or the rollback of a prewrite arrives
+  before the row of a later write.
+- A resolved timestamp does not pass a lock, also if its transaction then does not commit.
 """
 
 from __future__ import annotations
@@ -17,7 +20,8 @@ from quorumquake.checkers.commits import LAST_TS, Commits, Write
 from quorumquake.checkers.feed.deliveries import Deliveries, check_old_value, report_missing
 from quorumquake.checkers.feed.findings import Findings
 from quorumquake.checkers.feed.subscriptions import Subscription
-from quorumquake.checkers.requests.history import ABSENT, Exchange, History, shown, start_of
+from quorumquake.checkers.requests.history import ABSENT, Exchange, History, shown
+from quorumquake.checkers.requests.state import State
 from quorumquake.checkers.store.programs import FEED_STALLED, Violation
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.feed import Attempt, Opened, Outcome, Row, RowKind
@@ -49,32 +53,34 @@ def judge_stalls(exchanges: Sequence[Exchange]) -> Iterator[Violation]:
 def judge_feed(history: History) -> Iterator[Violation]:
     """Yield the writes that a subscription has missed, invented or changed."""
     subscriptions: dict[int, _Follower] = {}
-    applied: set[tuple[str, int]] = set()  # the keys and transactions whose commit a store has confirmed
-    for step, sent in history.exchanges:
+    state = State(history)
+    for step, sent in state.replay():
         request, answer = sent.request, sent.answer
-        if sent.call == "KvCommit" and "error" not in answer:
-            applied.update((key, start_of(request)) for key in request["keys"])
-        elif sent.call == "KvPrewrite" and answer.get("one_pc_commit_ts"):
-            applied.update((each["key"], start_of(request)) for each in request["mutations"])
-        elif sent.call == "subscribe":
-            subscriptions[request["id"]] = _Follower(history, request)
+        if sent.call == "subscribe":
+            subscriptions[request["id"]] = _Follower(state, request)
         if sent.call not in ("subscribe", "drain"):
             continue
         follower = subscriptions[request["id"]]
         for event in answer.get("events", ()):
             lacks_prewrite = follower.take(event)
+            if event.get("resolved", 0) > sent.clock:
+                follower.demand_no_lock(event["resolved"])
             yield from follower.violations(step, _FORMER_RULE if lacks_prewrite else "")
-        for write in follower.owed if "marker" in request else ():
-            if step == history.end or (write.key, write.start_ts) in applied:
-                follower.demand(write, "A later row has come.")
+        if "marker" in request:
+            for write in follower.owed:
+                if step == history.end or write.start_ts in state.commits[write.key]:
+                    follower.demand(write, "A later row has come.")
+            follower.demand_ends()
         yield from follower.violations(step)
 
 
 class _Follower:
     """One subscription, with a ledger of its own. ``owed`` has the writes that it must send."""
 
-    def __init__(self, history: History, request: Message) -> None:
-        self._history = history
+    def __init__(self, state: State, request: Message) -> None:
+        self._state = state
+        self._history = history = state.history
+        self._open: set[tuple[str, int]] = set()  # the keys and transactions of the prewrites that have had no end
         self._found = Findings()
         self._reported = 0
         self._commits = _ledger_of(history)
@@ -101,11 +107,50 @@ class _Follower:
             source.position = resolved
             report_missing(self.owed, [source], self._found)
             source.position = source.opened.checkpoint  # so that a later repeat is judged too
+        self._follow_lock(event)
         for row in source.take(_rows_of(event)):
             if row.commit_ts > source.opened.checkpoint:
                 self._deliver(row)
                 return row.kind == "commit"
         return False
+
+    def _follow_lock(self, event: Message) -> None:
+        kind, key, start = event.get("type"), event.get("key", "?"), event.get("start_ts", 0)
+        if key.startswith("?"):  # it belongs to another program
+            return
+        self._open.discard((key, start))
+        sent = f"{self._source} sent a {str(kind).lower()} of key {key} (start_ts {start})"
+        if kind == "ROLLBACK" and start not in self._state.rollbacks[key]:
+            self._report("feed-phantom-write", start, f"{sent}, which no request had made.")
+        elif kind == "PREWRITE":
+            self._open.add((key, start))
+            mutation = self._history.txns[start].stored.get(key) if start in self._history.txns else None
+            if mutation is None or mutation.get("op") in ("Lock", "SharedLock"):
+                self._report("feed-phantom-write", start, f"{sent}, which no request had made.")
+            elif (value := event.get("value", ABSENT)) != mutation.get("value", ABSENT):
+                self._report("feed-wrong-write", start, f"{sent} with {shown(value)}, which is not what it wrote.")
+
+    def demand_ends(self) -> None:
+        """Report each prewrite whose lock is gone, but whose commit or rollback has not arrived."""
+        state = self._state
+        for key, start in sorted(self._open - state.unrecorded):
+            if not state.prewritten(key, start):
+                is_commit = start in state.commits[key]
+                name, end = ("feed-missing-write", "commit") if is_commit else ("feed-missing-rollback", "rollback")
+                words = f"{self._source} has sent the prewrite of key {key} (start_ts {start}), but not its {end}."
+                self._report(name, start, f"{words} A later row has come.")
+
+    def demand_no_lock(self, resolved: int) -> None:
+        """Report each lock that a resolved timestamp above all of the program's timestamps has passed."""
+        state, opened = self._state, self._source.opened
+        for key, locks in state.locks.items():
+            for start, lock in locks.items() if opened.start <= key < opened.end else ():
+                if lock.kind in ("Put", "Del") and not lock.request.get("context", {}).get("txn_source"):
+                    words = f"{self._source} resolved {resolved}, although transaction {start} had locked {key}"
+                    self._report("feed-passed-lock", start, f"{words}, and could still commit below that.")
+
+    def _report(self, name: str, start: int, sentence: str) -> None:
+        self._found.report(name, start, 0, sentence, Facts(transactions=(start,)))
 
     def _deliver(self, row: Row) -> None:
         row.is_delete = row.value == ABSENT

@@ -10,6 +10,10 @@ from quorumquake.harness.core.requests import CHECK, Message, Sent
 from quorumquake.harness.core.steps import ABSENT, StepOutcome
 
 _CHANGES: Final = ("Put", "Insert", "Del")
+READS: Final = ("KvGet", "KvBatchGet", "KvScan")
+LOCKING: Final = ("KvPessimisticLock", "KvPrewrite", "KvFlush")
+
+Fault = tuple[str, str]  # an anomaly, and its sentence
 
 
 class Exchange(NamedTuple):
@@ -64,17 +68,23 @@ def start_of(request: Message) -> int:
     return request.get("start_version") or request.get("start_ts") or request.get("lock_ts", 0)
 
 
+def errors_in(answer: Message) -> list[Message]:
+    """Return the errors of keys in an answer, wherever its call has them."""
+    single = (each.get("error") for each in (answer, *answer.get("pairs", ())))
+    return [*answer.get("errors", ()), *(each for each in single if isinstance(each, dict))]
+
+
 def exchanges_in(outcomes: Sequence[StepOutcome]) -> list[Exchange]:
-    """Return all requests in order. A lock that has waited stands where it got its answer."""
+    """Return all requests in order. A lock that has waited stands as ``queue``, and again with its answer."""
     found: list[Exchange] = []
     queued: dict[int, Message] = {}
     for step, outcome in enumerate(outcomes, start=1):
         for sent in outcome.sent:
             if sent.call == "queue":
                 queued[start_of(sent.request)] = sent.request
-            if sent.call not in ("queue", "wake"):
+            if sent.call not in ("queue", "wake") or sent.answer.get("waiting"):
                 found.append(Exchange(step, sent))
-            elif not sent.answer.get("waiting"):
+            else:
                 lock = Sent("KvPessimisticLock", queued[start_of(sent.request)], sent.answer, sent.at, sent.clock)
                 found.append(Exchange(step, lock))
     return found
@@ -87,9 +97,11 @@ class History:
         end: the number of the closing step.
         watched: the last answer on the records of each key. The further keys of a large transaction have none.
         strays: the commit records that no request has asked for, with their keys.
+        protects_optimistic: False to excuse tikv#16620, by which the rollback of an optimistic primary lock can vanish.
     """
 
-    def __init__(self, outcomes: Sequence[StepOutcome]) -> None:
+    def __init__(self, outcomes: Sequence[StepOutcome], *, protects_optimistic: bool = True) -> None:
+        self.protects_optimistic = protects_optimistic
         self.exchanges = exchanges_in(outcomes)
         self.end = len(outcomes)
         self.txns: dict[int, Txn] = {}

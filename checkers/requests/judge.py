@@ -38,11 +38,11 @@ def violations_in(trace: Trace) -> list[Violation]:
     return found or [_as_change(each) for each in compare(trace.against, trace.outcomes, trace.lacking).differences]
 
 
-def broken_promise(outcomes: Sequence[StepOutcome]) -> Violation | None:
+def broken_promise(outcomes: Sequence[StepOutcome], *, protects_optimistic: bool = True) -> Violation | None:
     """Return the first promise that the answers of one build break."""
     if outcomes[-1].status != "ok":  # without the last records, nobody knows which transactions have committed
         return next(itertools.chain(judge_stalls(exchanges_in(outcomes)), _why_stopped(outcomes)), None)
-    history = History(outcomes)
+    history = History(outcomes, protects_optimistic=protects_optimistic)
     judges = (judge_records, judge_transactions, judge_answers, judge_feed)
     return next(itertools.chain(*(judge(history) for judge in judges), judge_raw(history.exchanges)), None)
 

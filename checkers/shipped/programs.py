@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from quorumquake.checkers.requests.judge import broken_promise
 from quorumquake.checkers.requests.raw import DELETE_MARK
 from quorumquake.checkers.shipped.stale_old_value import WRONG_OLD_VALUE, sent_cached_values_in_program
 from quorumquake.checkers.store.lost_locks import LOST_LOCK
@@ -31,6 +32,7 @@ from quorumquake.harness.core.steps import (
     Trace,
 )
 
+_UNPROTECTED: Final = "unprotected-rollback"
 _PANIC: Final = "txn record found but not expected"
 # ``rollback_lock`` has found a prewrite's lock beside the commit record. The file's line and the path's beginning
 # differ between builds.
@@ -73,8 +75,8 @@ def recognise_program(
         versions: the versions that the stores report.
         client_go: the version of client-go. Like an unknown version of a store, an empty one may have any fix.
     """
-    if program.requests:  # their clients avoid the other bugs that we know
-        candidates = {"deleted-key-ttl": True} if isinstance(found, Violation) and found.about == DELETE_MARK else {}
+    if program.requests:
+        candidates = _proved_by_requests(outcomes, found, versions) if isinstance(found, Violation) else {}
     elif isinstance(found, str) or found.rule == CRASH:
         text = found if isinstance(found, str) else found.message
         is_proven = bool(_PANIC_OF_ROLLBACK.search(text)) and _repeats_lock_and_prewrite(program)
@@ -93,6 +95,17 @@ def recognise_program(
     finding = shipped_findings()[name]
     tested = [client_go] if finding.component == "client-go" else versions
     return finding.match(tested) if candidates[name] else finding.resemblance(tested)
+
+
+def _proved_by_requests(outcomes: Sequence[StepOutcome], found: Violation, versions: Sequence[str]) -> dict[str, bool]:
+    """Return the finding that a program of single requests proves. Its clients avoid the other bugs that we know."""
+    if found.about == DELETE_MARK:
+        return {"deleted-key-ttl": True}
+    # Other causes can lose a rollback too, so a release with the fix gets no label.
+    is_affected = any(map(shipped_findings()[_UNPROTECTED].affects, versions))
+    if is_affected and found == broken_promise(outcomes) and not broken_promise(outcomes, protects_optimistic=False):
+        return {_UNPROTECTED: True}
+    return {}
 
 
 def resembled_crash(text: str, versions: Sequence[str]) -> Recognition | None:
@@ -266,4 +279,4 @@ _MATCHERS: Final[dict[str, tuple[Callable[[_Case], bool], Callable[[_Case], bool
     ),
 }
 # The findings that a program can match.
-PROVABLE: Final = frozenset(("late-lock-panic", "deleted-key-ttl", *_MATCHERS))
+PROVABLE: Final = frozenset(("late-lock-panic", "deleted-key-ttl", _UNPROTECTED, *_MATCHERS))

@@ -60,6 +60,10 @@ class Feed(Records):
         events = [event for key in sorted(self.rows) for event in self.scanned_events(key, checkpoint_ts)]
         return {"events": [*filter(feed.wants, events), {"type": "INITIALIZED"}]}
 
+    def abandon_scan(self, _: Message) -> Message:
+        """Answer ``abandon-scan``, which leaves nothing behind."""
+        return {}
+
     def scanned_events(self, key: str, checkpoint_ts: int) -> Iterator[Message]:
         """Yield the rows of the incremental scan for one key."""
         row = self.rows[key]

@@ -115,10 +115,12 @@ class Reads(Records):
         return {"info": _mvcc_info(self.row(request["key"]))}
 
     def mvcc_by_start_ts(self, request: Message) -> Message:
-        """Answer ``MvccGetByStartTs`` with the first key that has a record of the transaction."""
+        """Answer ``MvccGetByStartTs`` with the first record of the transaction, and the older ones of its key."""
         for key in self.keys_between():
-            if any(write.start_ts == request.get("start_ts") for write in self.rows[key].writes):
-                return {"key": key, "info": _mvcc_info(self.rows[key])}
+            row = self.rows[key]
+            for place, write in enumerate(row.writes):
+                if write.start_ts == request.get("start_ts"):
+                    return {"key": key, "info": _mvcc_info(row, place)}
         return {"info": {}}
 
 
@@ -127,7 +129,7 @@ def short(value: str) -> str:
     return "" if value.endswith(LONG) else value
 
 
-def _mvcc_info(row: Row) -> Message:
+def _mvcc_info(row: Row, skipped: int = 0) -> Message:
     locks = [
         message(type=op_field(lock.kind), start_ts=lock.start_ts, primary=lock.primary, short_value=short(lock.value))
         for lock in row.locks
@@ -140,7 +142,7 @@ def _mvcc_info(row: Row) -> Message:
             short_value=PROTECTED if write.protected else short(write.value),
             has_overlapped_rollback=write.overlapped,
         )
-        for write in row.writes
+        for write in row.writes[skipped:]
     ]
     long = {item.start_ts: item.value for item in (*row.locks, *row.writes) if item.value.endswith(LONG)}
     values = [{"start_ts": start_ts, "value": long[start_ts]} for start_ts in sorted(long, reverse=True)]

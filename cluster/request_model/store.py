@@ -54,6 +54,7 @@ _METHODS: Final = {
     "queue": "queue",
     "wake": "wake",
     "subscribe": "subscribe",
+    "abandon-scan": "abandon_scan",
     "drain": "drain",
     "begin": "begin",
     "pause": "pause",

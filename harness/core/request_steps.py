@@ -52,7 +52,10 @@ OF_CLIENTS: Final = {
     "late": ("of-lock", "of-unlock", "of-prewrite", "of-decision", "of-other"),
 }
 # The calls of a subscriber, whose number is in ``txn``.
-OF_SUBSCRIBERS: Final = {"subscribe": ("from-now", "filter-loop", "wide", "unforgiving", *MOMENTS), "unsubscribe": ()}
+OF_SUBSCRIBERS: Final = {
+    "subscribe": ("from-now", "filter-loop", "wide", "brief", "unforgiving", *MOMENTS),
+    "unsubscribe": (),
+}
 RAW: Final = {
     "raw-put": ("long", "atomic", "ttl", "expiring"),
     "raw-get": ("ttl",),

@@ -26,6 +26,7 @@ call               request                                  effect
 ``subscribe``      ``id``, ``start_key``, ``end_key``,      opens a change feed; returns its ``events`` up to
                    ``checkpoint_ts``, ``filter_loop``,      ``INITIALIZED``. With ``from_region_start`` or
                    ``from_region_start``, ``to_region_end`` ``to_region_end``, the region's border replaces that key
+``abandon-scan``   that of ``subscribe``                    ends feeds during their first scan, each beside another one
 ``drain``          ``id``, ``close``, and ``marker``,       returns the next ``events``: up to the row with that
                    ``resolved`` or ``ended``                start_ts, that resolved timestamp, or an error
 ``split``          ``key``                                  begins a region at that key

@@ -181,7 +181,14 @@ def test_a_folder_of_fuzz_keeps_its_findings(search):
     assert before["findings"][0]["violation"]["explanation"] in " ".join(bug_report(folder / "finding-1")[1].split())
 
 
-@pytest.mark.parametrize("search", OF_FUZZ)
+def test_the_changes_of_two_undone_fixes_are_anomalies_of_one_build_today():
+    """The tested build lacked TiKV's PRs 10522 and 9446."""
+    found = [violations_in(each.trace) for each in read_result(unpack("lockstep")).findings]
+    rules = ["wrong-error", "wrong-error", "feed-missing-rollback"]
+    assert [(each.rule, each.about) for (each,) in found] == [(rule, "") for rule in rules]
+
+
+@pytest.mark.parametrize("search", ["single-requests", "no-prewrite"])
 def test_the_entry_of_a_program_accepts_what_the_judge_finds_in_it_today(search):
     """A commit without a prewrite was ``feed-wrong-write`` in a program, and ``feed-missing-write`` in a run."""
     folder = unpack(search)

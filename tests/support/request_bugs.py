@@ -3,8 +3,9 @@
 from msgspec.structs import replace
 
 from quorumquake.cluster.request_model.locks import Granted
-from quorumquake.cluster.request_model.records import PESSIMISTIC, ROLLBACK, Refused
+from quorumquake.cluster.request_model.records import PESSIMISTIC, ROLLBACK, Refused, message
 from quorumquake.cluster.request_model.store import ModelStore
+from quorumquake.harness.core.requests import HIGHEST
 
 BUGS = {}
 
@@ -218,3 +219,120 @@ class ReverseScanSkipsCheck(ModelStore):
         context = request.get("context", {})
         is_skipped = request.get("reverse") and context.get("isolation_level") == "RCCheckTS"
         return super().scan(request | {"context": context | {"isolation_level": "SI"}} if is_skipped else request)
+
+
+@shows("wrong-error")
+class RetryConflictsWithItsCommit(ModelStore):
+    """Before TiKV's PR 10522, a repeated prewrite failed at its own commit record."""
+
+    def repeats_commit(self, batch, key):
+        return bool(self.row(key).locks) and super().repeats_commit(batch, key)
+
+
+@shows("feed-missing-rollback")
+class FeedSkipsOverlappedRollback(ModelStore):
+    """Before TiKV's PR 9446, the feed sent nothing for a rollback that only marked the commit at its timestamp."""
+
+    def live_events(self, key):
+        marked = {write.commit_ts for write in self.row(key).writes if write.overlapped}
+        events = super().live_events(key)
+        return (each for each in events if each["type"] != "ROLLBACK" or each["start_ts"] not in marked)
+
+
+@shows("feed-passed-lock")
+class ResolvedTsPassesDeletes(ModelStore):
+    def resolved_ts(self, feed):
+        locks = (row.exclusive for key, row in self.rows.items() if feed.covers(key))
+        return min([self.pd_ts, *(lock.start_ts for lock in locks if lock and lock.kind == "Put")])
+
+
+@shows("feed-phantom-write")
+class FeedReportsCommitAsRollback(ModelStore):
+    def live_events(self, key):
+        yield from super().live_events(key)
+        locks = (write for write in self.row(key).writes[:1] if write.kind == "Lock")
+        yield from ({"type": "ROLLBACK", "key": key, "start_ts": write.start_ts} for write in locks)
+
+
+@shows("wrong-error")
+class LostLockIsNeverAmended(ModelStore):
+    def amend(self, batch, key):
+        raise Refused(abort="PessimisticLockNotFound")
+
+
+@shows("wrong-error")
+class AssertionSeesLockRecord(ModelStore):
+    def assertion_failure(self, batch, mutation):
+        is_covered = any(write.kind == "Lock" for write in self.row(mutation["key"]).writes[:1])
+        if is_covered and mutation.get("assertion") == "Exist":
+            return {"key": mutation["key"], "assertion": "Exist"}
+        return super().assertion_failure(batch, mutation)
+
+
+@shows("wrong-error")
+class RepeatedRollbackFails(ModelStore):
+    def roll_back_key(self, key, start_ts, protect=False):
+        if self.row(key).outcome(start_ts) == 0:
+            raise Refused(abort="Committed")
+        super().roll_back_key(key, start_ts, protect)
+
+
+@shows("wrong-lock")
+class LockExpiresEarly(ModelStore):
+    def is_expired(self, lock, now):
+        return super().is_expired(replace(lock, ttl=lock.ttl - 1), now)
+
+
+@shows("wrong-lock")
+class PrewriteForgetsPush(ModelStore):
+    def write_lock(self, batch, mutation, own):
+        return super().write_lock(batch, mutation, own and replace(own, min_commit_ts=0))
+
+
+@shows("wrong-lock")
+class LateUnlockRemovesNewerLock(ModelStore):
+    def pessimistic_rollback(self, request):
+        return super().pessimistic_rollback(request | {"for_update_ts": HIGHEST})
+
+
+@shows("wrong-lock")
+class LockScanSkipsAsyncPrimary(ModelStore):
+    def scan_lock(self, request):
+        locks = super().scan_lock(request).get("locks", ())
+        return message(locks=[each for each in locks if "secondaries" not in each])
+
+
+@shows("wrong-record")
+class RollbackIsNeverProtected(ModelStore):
+    def collapse(self, key, start_ts):
+        for write in [write for write in self.row(key).writes if write.commit_ts < start_ts][:1]:
+            if write.kind == ROLLBACK:
+                self.remove_write(key, write)
+
+
+@shows("wrong-record")
+class OptimisticPrimaryIsNotProtected(ModelStore):
+    """TiKV's issue 16620."""
+
+    def roll_back_lock(self, key, lock, collapse=True):
+        super().roll_back_lock(key, lock if lock.for_update_ts else replace(lock, primary=""), collapse)
+
+
+@shows("wrong-outcome")
+class LockIgnoresRollback(ModelStore):
+    def was_rolled_back(self, key, start_ts):
+        return False
+
+
+@shows("wrong-timestamp")
+class CommitIgnoresPush(ModelStore):
+    def check_commit_ts(self, key, lock, commit_ts):
+        pass
+
+
+@shows("wrong-snapshot")
+class ReadCommittedStopsAtLockRecord(ModelStore):
+    def read(self, key, request):
+        is_covered = any(write.kind == "Lock" for write in self.row(key).writes[:1])
+        is_weak = request.get("context", {}).get("isolation_level") == "RC"
+        return None if is_covered and is_weak else super().read(key, request)

@@ -4,6 +4,7 @@ import pytest
 
 from quorumquake.checkers.requests.judge import broken_promise
 from quorumquake.cluster.request_model.store import ModelStore
+from tests.support.request_bugs import FeedSkipsOverlappedRollback
 from tests.support.request_programs import outcomes_on, program_of
 
 PROGRAM = program_of("2 subscribe a; 1 begin; 1 write a; 1 prewrite; 1 commit")
@@ -39,3 +40,20 @@ def rule_for(change):
 )
 def test_each_event_is_judged_without_waiting_for_a_resolved_timestamp(change, rule):
     assert rule_for(change) == rule
+
+
+@pytest.mark.parametrize(
+    ("store", "keys", "rule"),
+    [
+        (ModelStore, "b", None),
+        (ModelStore, "ab", None),  # the rollback of a secondary key leaves no record beside a commit
+        (FeedSkipsOverlappedRollback, "b", "feed-missing-rollback"),
+        (FeedSkipsOverlappedRollback, "bc", "feed-missing-rollback"),
+    ],
+)
+@pytest.mark.parametrize("again", ["", "; 2 late"])
+def test_a_prewrite_gets_its_rollback_also_at_the_timestamp_of_a_commit(store, keys, rule, again):
+    first = "3 subscribe ac; 1 begin one-phase; 1 write b; 1 prewrite"
+    program = program_of(f"{first}; 2 begin; 2 write {keys}; 2 prewrite; 2 rollback held; 2 rollback{again}")
+    broken = broken_promise(outcomes_on(store, program))
+    assert (broken and broken.rule) == rule

@@ -69,7 +69,7 @@ def test_a_true_record_matches_its_finding(name):
 
 
 def test_each_matcher_has_a_true_record_and_an_entry():
-    tested_elsewhere = {"late-lock-panic", "deleted-key-ttl", "feed-stale-old-value"}
+    tested_elsewhere = {"late-lock-panic", "deleted-key-ttl", "feed-stale-old-value", "unprotected-rollback"}
     assert {name.split()[0] for name in RECORDS.traces} | tested_elsewhere == PROVABLE
     assert shipped_findings().keys() >= PROVABLE
 

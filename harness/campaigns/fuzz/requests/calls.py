@@ -18,6 +18,8 @@ def left_out(versions: Sequence[str], vouched: Collection[str], *, replicas: int
     for known in (shipped_findings()[name] for name in FEED_PANICS):
         if any(map(known.affects, versions)):
             reasons["subscribe"] = f"it can make TiKV panic: {known.link}"
+    if any(map((known := shipped_findings()["unprotected-rollback"]).affects, versions)):
+        reasons["wait"] = f"a rollback without a record can stop the resolved timestamp: {known.link}"
     # The clients avoid this bug by resolving the locks in memory, so a scan must show them.
     if older := [each for each in versions if is_older(each, SCANS_MEMORY_LOCKS_SINCE)]:
         reasons[FLASHBACK_IN_MEMORY] = f"it can hang on TiKV {older[0]}: {shipped_findings()['stuck-flashback'].link}"

@@ -33,7 +33,9 @@ _HISTORIES: Final = "many-versions"  # stands for the steps ``versions`` that do
 _SHARES: Final = {
     **dict.fromkeys(("pessimistic", "async", "one-phase", "held", "lost", "long", "delete", "lock-only"), 80),
     **dict.fromkeys(("fair-lock", "tight", "insert", "index", "lose-lock", "records", "subscribe"), 55),
-    **dict.fromkeys(("fast-assertions", "strict-assertions", "check", "replicated", "imported", "collect"), 35),
+    **dict.fromkeys(
+        ("fast-assertions", "strict-assertions", "check", "replicated", "imported", "collect", "brief"), 35
+    ),
     **dict.fromkeys(("pipelined", "shared-lock", _HISTORIES), 25),
     "wait": 30,
     "waits": 12,
@@ -194,7 +196,12 @@ def _deliver(sketch: Sketch) -> None:
 def _subscribe(sketch: Sketch) -> None:
     keys = KEYS if sketch.percent(60) else sketch.some(sketch.rows + INDEX)
     moment, of = sketch.moment() if sketch.percent(30) else (sketch.flags({"from-now": 25}), 0)
-    sketch.add(Step(sketch.new_number(), "subscribe", keys, sketch.flags({"filter-loop": 25, "wide": 50}, moment), of))
+    flags = sketch.flags({"filter-loop": 25, "wide": 50}, moment)
+    if sketch.may("brief", 30):  # mostly another subscriber follows, and meets what that one has left
+        sketch.add(Step(sketch.new_number(), "subscribe", keys, sketch.flags({}, flags, "brief"), of))
+        if sketch.percent(25):
+            return
+    sketch.add(Step(sketch.new_number(), "subscribe", keys, flags, of))
 
 
 def _event(sketch: Sketch, call: str) -> None:

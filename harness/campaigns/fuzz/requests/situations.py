@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorumquake.checkers.requests.history import start_of
-from quorumquake.cluster.request_model.records import Row
+from quorumquake.cluster.request_model.records import CHANGES, Row
 from quorumquake.harness.core.request_steps import KEYS
 from quorumquake.harness.core.requests import END, HIGHEST, Ask, Message
 from quorumquake.harness.core.steps import Program
@@ -82,6 +82,8 @@ def situations_of(
             yield ask.call, request.get("filter_loop"), sources
         if after is not before:
             yield ask.call, has_feed, lock, lock_state(after, ts), _newest(after, ts)
+        if has_feed and before.exclusive and before.exclusive.kind in CHANGES and after is not before:
+            yield _Broad(ask.call, "followed lock", (bool(after.locks), _overlap(after) != _overlap(before)))
 
 
 def _among_records(ask: Ask, ts: int, before: Row, after: Row) -> Iterator[_Broad]:

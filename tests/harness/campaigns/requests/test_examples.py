@@ -12,6 +12,8 @@ from quorumquake.harness.campaigns.fuzz.program_file import read_program
 from quorumquake.harness.campaigns.fuzz.requests.calls import lacking_fields, left_out
 from quorumquake.harness.campaigns.fuzz.requests.play import answered_by, play
 from quorumquake.harness.core.steps import Program, Step
+from tests.support.request_bugs import FeedSkipsOverlappedRollback, OptimisticPrimaryIsNotProtected
+from tests.support.request_programs import outcomes_on, program_of, sent_by
 
 EXAMPLES = Path(__file__).resolve().parents[4] / "examples"
 
@@ -93,6 +95,47 @@ def test_only_an_unforgiving_wait_wants_the_feed_beyond_a_rollback_without_a_rec
     start = 3  # of the transaction that is rolled back
     assert wanted(outcomes_of("stuck-resolved-ts", tmp_path, without="unforgiving")) < start
     assert wanted(outcomes_of("stuck-resolved-ts")) > start
+
+
+AT_A_COMMIT = "3 subscribe abx; 1 begin one-phase; 1 write b; 1 prewrite; 2 begin"  # 2 starts at the commit of 1
+WITH_INDEX = "3 subscribe abx; 0 tick; 2 begin pessimistic; 2 lock a; 2 write a index"
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_excused"),
+    [
+        (f"{AT_A_COMMIT}; 2 write ab; 2 prewrite; 2 rollback", True),
+        (f"{AT_A_COMMIT}; 2 write bc; 2 prewrite; 2 rollback", False),  # the commit lies on its primary key
+        (f"{AT_A_COMMIT}; 2 write ac; 2 prewrite; 2 rollback", False),
+        (f"{WITH_INDEX}; 2 prewrite; 2 rollback", False),
+        (f"{WITH_INDEX}; 2 prewrite a; 2 prewrite x held; 2 rollback; 2 late; 0 collect", True),
+        (WITH_INDEX, False),  # a pessimistic lock holds no write
+        ("3 subscribe ab; 2 begin; 2 write a lock-only; 2 prewrite", False),
+    ],
+)
+def test_a_wait_excuses_only_a_secondary_key_that_has_a_record_at_its_start(steps, is_excused):
+    program = program_of(f"{steps}; 0 wait")
+    sent = sent_by(program)
+    start = max(each.request["start_version"] for each in sent if "mutations" in each.request)
+    assert (next(each.request["resolved"] for each in sent if "resolved" in each.request) < start) == is_excused
+    assert broken_promise(outcomes_on(ModelStore, program)) is None
+
+
+@pytest.mark.parametrize(
+    ("store", "mode", "version", "relation"),
+    [
+        (OptimisticPrimaryIsNotProtected, "", "7.5.1", "matches"),
+        (OptimisticPrimaryIsNotProtected, "", "8.5.4", None),
+        (FeedSkipsOverlappedRollback, "pessimistic; 2 lock b", "7.5.1", None),
+    ],
+)
+def test_a_missing_rollback_is_known_only_for_an_optimistic_primary_of_an_old_release(store, mode, version, relation):
+    program = program_of(f"{AT_A_COMMIT} {mode}; 2 write b; 2 prewrite; 2 rollback")
+    outcomes = outcomes_on(store, program)
+    label = recognise_program(program, outcomes, broken := broken_promise(outcomes), [version])
+    assert broken
+    assert (label and label.relation) == relation
+    assert ("wait" in left_out([version], (), replicas=1, has_ttl=False)) == (version == "7.5.1")
 
 
 @pytest.mark.parametrize(

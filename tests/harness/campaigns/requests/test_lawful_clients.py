@@ -124,3 +124,15 @@ def test_a_client_rolls_back_only_if_it_cannot_have_committed(steps, rolls_back)
 def test_a_client_may_go_from_a_plain_lock_to_a_fair_one_but_not_back(first, second, sent):
     program = program_of(f"1 begin pessimistic; 1 lock a {first} held; 1 lock a {second}; 1 late")
     assert sum(each.call == "KvPessimisticLock" for each in sent_by(program)) == sent
+
+
+def test_the_retry_of_a_commit_has_the_keys_of_its_first_attempt():
+    """Otherwise the late first attempt could commit another key at a timestamp that the store has refused."""
+    sent = sent_by(program_of("1 begin; 1 write ab; 1 prewrite; 1 commit held; 1 commit a; 1 late"))
+    assert [each.request["keys"] for each in sent if each.call == "KvCommit"] == [["a", "b"]] * 2
+
+
+def test_a_brief_subscriber_leaves_no_subscription_to_read_but_counts_as_a_feed():
+    locks = "1 begin pessimistic; 1 lock a fair-lock; 1 unlock a; 1 lock a fair-lock"
+    calls = [each.call for each in sent_by(program_of(f"2 subscribe a brief; {locks}"))]
+    assert [calls.count(name) for name in ("abandon-scan", "drain", "KvPessimisticLock")] == [1, 0, 1]

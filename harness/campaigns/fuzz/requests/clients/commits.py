@@ -205,7 +205,8 @@ def commit(world: World, client: Client, step: Step) -> Play[None]:
     if plan.state == "committed":
         keys = world.first_batch(wanted)
     else:
-        keys = world.beside(client.primary, {client.primary, *(() if client.is_pipelined else wanted)})
+        batch = plan.deciding or {client.primary, *(() if client.is_pipelined else wanted)}
+        keys = plan.deciding = world.beside(client.primary, batch)
         plan.state, plan.ts = "deciding", plan.ts or world.tso()
     request = {"start_version": client.start, "commit_version": plan.ts, "context": client.context}
     if client.is_pipelined and plan.state == "committed":

@@ -15,7 +15,7 @@ def subscribe(world: World, step: Step) -> Play[None]:
     """Follow a range from the beginning of the program, from now, or from a timestamp of the client ``of``.
 
     TiCDC mostly follows whole regions, whose rows the store does not filter. So a ``wide`` range reaches the borders of
-    its region where that adds none of the program's keys.
+    its region where that adds none of the program's keys. A ``brief`` subscriber leaves during the first scan.
     """
     require(step.txn and step.txn not in world.subscriptions and world.used.isdisjoint(("pipelined", "flashback")))
     flags, (start, end) = flags_of(step), world.range_of(step.keys)
@@ -24,6 +24,9 @@ def subscribe(world: World, step: Step) -> Play[None]:
     request = {"id": step.txn, "start_key": start, "end_key": end, "checkpoint_ts": checkpoint}
     if "wide" in flags:
         request |= {"from_region_start": start == FIRST, "to_region_end": end > KEYS[-1]}
+    if "brief" in flags:
+        yield from world.ask("abandon-scan", request, start)
+        return
     yield from _ask_feed(world, "subscribe", request | {"filter_loop": "filter-loop" in flags}, start)
     world.subscriptions[step.txn] = "".join(key for key in KEYS if start <= key < end)
 
@@ -77,7 +80,7 @@ def resume(world: World) -> Play[None]:
 
 
 def wait(world: World, step: Step) -> Play[None]:
-    """Let PD's time pass the program's. Each resolved timestamp must then reach the oldest lock, or else the clock."""
+    """Let PD's time pass the program's. Each resolved timestamp must then reach the oldest write, or else the clock."""
     yield from wake_all(world)
     yield from await_locks(world)
     reachable = world.tso()
@@ -86,7 +89,8 @@ def wait(world: World, step: Step) -> Play[None]:
     for start, end in world.regions() if world.subscriptions else ():
         request = {"max_version": reachable, "start_key": start, "end_key": end, "limit": NO_LIMIT}
         locks = single_locks((yield from world.ask("KvScanLock", request, start)).get("locks", ()))
-        reachable = min([reachable, *(lock["lock_version"] - 1 for lock in locks)])
+        changes = (lock for lock in locks if lock.get("lock_type", "Put") in ("Put", "Del"))
+        reachable = min([reachable, *(lock["lock_version"] - 1 for lock in changes)])
     yield from pause(world, lets_pd_pass=True)
     for number in world.subscriptions if reachable else ():
         yield from _ask_feed(world, "drain", {"id": number, "resolved": reachable})
@@ -96,12 +100,16 @@ def wait(world: World, step: Step) -> Play[None]:
 def _may_linger(world: World, client: Client) -> bool:
     """Return whether a lock of this client can be rolled back without a new record, so that the feed keeps it.
 
-    That happens to a secondary key that has a record at the start_ts already (docs/findings/stuck-resolved-ts.md).
+    That happens to a secondary key that has a record at the start_ts already (docs/findings/stuck-resolved-ts.md):
+    the commit of another transaction, or the rollback that the first prewrite of an index ignores.
     """
     plan = client.commit
-    if plan is None or plan.state == "committed" or len(plan.mutations) <= 1:
+    if plan is None or plan.state == "committed":
         return False
-    return client.start in world.computed or _may_cover_commit(client)
+    secondaries = world.prewritten.get(client.start, set()) - {client.primary}
+    is_covered = any(ts == client.start and secondaries & world.prewritten[other] for ts, other in world.computed)
+    may_follow_rollback = client.start in world.resent or client.start in world.recovered
+    return is_covered or (client.is_pessimistic and INDEX in secondaries and may_follow_rollback)
 
 
 def compact(world: World, step: Step) -> Play[None]:

@@ -31,7 +31,7 @@ def lock(world: World, client: Client, step: Step) -> Play[None]:
         client.locked.pop(key, None)  # the statement is tried again
     if not client.locked:
         client.primary = ""
-    client.cached.update(keys if world.subscriptions else ())
+    client.cached.update(keys if world.may_feed else ())
     world.written.update(keys)
     request = _request(world, client, flags, keys)
     if "waits" not in flags:

@@ -174,7 +174,7 @@ def late(world: World, step: Step) -> Play[None]:
     for place, (sender, ask) in enumerate(world.held):
         if sender is client and (not flags or late_flag(ask) in flags) and (not step.keys or ask.at in step.keys):
             del world.held[place]
-            if ask.call == "KvPessimisticLock" and world.subscriptions:
+            if ask.call == "KvPessimisticLock" and world.may_feed:
                 sender.cached.update(each["key"] for each in ask.request["mutations"])
             yield from world.ask(*ask, fate="late")
             return

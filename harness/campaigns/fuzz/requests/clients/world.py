@@ -8,7 +8,7 @@ from typing import Final, Literal, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from quorumquake.harness.core.request_steps import flags_of, key_after
+from quorumquake.harness.core.request_steps import INDEX, flags_of, key_after
 from quorumquake.harness.core.requests import END, FIRST, LONGEST_TTL_MS, MILLISECOND_TS, Ask, Message, Sent
 from quorumquake.harness.core.steps import Step
 
@@ -44,6 +44,7 @@ class Commit:
         missing: the keys for which the client has seen no success yet.
         unanswered: the keys with an attempt whose answer the client never got.
         batches: the keys with which each key was first sent. A retry has the same ones.
+        deciding: the keys of the request that commits the primary key. A retry has the same ones.
         ts: the commit timestamp, or the least possible one of an async commit; 0 if there is none yet.
         open: the keys that the client has neither committed nor rolled back.
     """
@@ -53,6 +54,7 @@ class Commit:
     missing: set[str] = field(default_factory=set)
     unanswered: set[str] = field(default_factory=set)
     batches: dict[str, list[str]] = field(default_factory=dict)
+    deciding: list[str] = field(default_factory=list)
     open: set[str] = field(default_factory=set)
     is_async: bool = False
     is_one_phase: bool = False
@@ -169,7 +171,9 @@ class World:
         used: the kinds of the steps so far.
         written: the keys that requests may have changed.
         recovered: the async commits whose index a resolver has asked for.
-        computed: the timestamps that the store has proposed for commits.
+        computed: the timestamps that the store has proposed for commits, each with its transaction.
+        prewritten: the keys for which each transaction has sent a prewrite.
+        resent: the transactions whose index has got a prewrite late, or again.
         raw_values: the value that each raw key should have.
         taken: how many steps have ended.
         sent: the requests of the present step.
@@ -186,10 +190,17 @@ class World:
     used: set[str] = field(default_factory=set)
     written: set[str] = field(default_factory=set)
     recovered: set[int] = field(default_factory=set)
-    computed: set[int] = field(default_factory=set)
+    computed: set[tuple[int, int]] = field(default_factory=set)
+    prewritten: dict[int, set[str]] = field(default_factory=dict)
+    resent: set[int] = field(default_factory=set)
     raw_values: dict[str, str] = field(default_factory=dict)
     taken: int = 0
     sent: list[Sent] = field(default_factory=list)
+
+    @property
+    def may_feed(self) -> bool:
+        """Whether the store may serve a subscription. A ``brief`` subscriber leaves one that nobody reads."""
+        return bool(self.subscriptions) or "brief" in self.used
 
     def tso(self) -> int:
         """Return the next timestamp. It may equal a commit timestamp that the store has computed."""
@@ -256,7 +267,12 @@ class World:
         request = _without_defaults(request)
         answer = yield Ask(call, request, at)
         if call == "KvPrewrite":
-            self.computed.add(answer.get("one_pc_commit_ts") or answer.get("min_commit_ts", 0))
+            start, keys = request["start_version"], {each["key"] for each in request["mutations"]}
+            self.computed.add((answer.get("one_pc_commit_ts") or answer.get("min_commit_ts", 0), start))
+            earlier = self.prewritten.setdefault(start, set())
+            if INDEX in keys and (fate == "late" or INDEX in earlier):
+                self.resent.add(start)
+            earlier |= keys
         self.sent.append(Sent(call, request, answer, at, self.clock, fate))
         return answer
 

@@ -33,6 +33,9 @@ type fake struct {
 	waiters  []*deadlock.WaitForEntry // each waits until `release` closes
 	release  chan struct{}
 	batches  chan *cdcpb.ChangeDataEvent // for the feed; nil ends its stream
+
+	feedRequests chan *cdcpb.ChangeDataRequest // if set, the feed answers its requests instead of sending batches
+	scan         *cdcpb.ChangeDataEvent        // its answer to a registration; nil for none
 }
 
 type fakePD struct {
@@ -138,6 +141,19 @@ func (f *fakeStore) GetLockWaitInfo(context.Context, *kvrpcpb.GetLockWaitInfoReq
 }
 
 func (f *fakeStore) EventFeed(stream cdcpb.ChangeData_EventFeedServer) error {
+	for f.feedRequests != nil {
+		request, err := stream.Recv()
+		if err != nil {
+			return nil
+		}
+		f.feedRequests <- request
+		if request.GetDeregister() != nil {
+			ended := &cdcpb.Event_Error{Error: &cdcpb.Error{RegionNotFound: &errorpb.RegionNotFound{}}}
+			_ = stream.Send(&cdcpb.ChangeDataEvent{Events: []*cdcpb.Event{{Event: ended}}})
+		} else if f.scan != nil {
+			_ = stream.Send(f.scan)
+		}
+	}
 	for {
 		select {
 		case batch := <-f.batches:

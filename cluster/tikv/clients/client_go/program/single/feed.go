@@ -21,6 +21,11 @@ const (
 	enoughResolved = 10      // if so many have not reached the awaited timestamp, the feed has stalled
 )
 
+// scanDelays are the times after which abandonScan ends a subscription. A scan of a few keys takes about a millisecond.
+var scanDelays = []time.Duration{300 * time.Microsecond, 0, 200 * time.Microsecond, time.Millisecond}
+
+var firstScan = goal{isLast: func(row *cdcpb.Event_Row) bool { return row.Type == cdcpb.Event_INITIALIZED }}
+
 // arrival is a batch of the feed, or the error that ended its stream.
 type arrival struct {
 	batch *cdcpb.ChangeDataEvent
@@ -31,6 +36,8 @@ type arrival struct {
 // subscription is the change feed of one region.
 type subscription struct {
 	cancel        context.CancelFunc
+	stream        cdcpb.ChangeData_EventFeedClient
+	request       *cdcpb.ChangeDataRequest
 	arrivals      chan arrival
 	unread        []feedEvent // the rest of a batch
 	isInitialized bool
@@ -57,6 +64,54 @@ func (l *lane) subscribe(a ask) (message, error) {
 	if previous := l.feeds[id]; previous != nil {
 		previous.cancel()
 	}
+	s, err := l.open(a)
+	if err != nil {
+		return nil, err
+	}
+	l.feeds[id] = s
+	return l.read(s, firstScan)
+}
+
+// abandonScan opens pairs of subscriptions, and ends the first of each during its scan: once by closing its stream, and
+// then by TiCDC's request. The store must still end the scan of the second one, if only by an error. The very last one
+// stays open, so that later subscribers share the state in which that has left the region.
+func (l *lane) abandonScan(a ask) error {
+	for round := range scanDelays {
+		first, err := l.open(a)
+		if err != nil {
+			return err
+		}
+		second, err := l.open(a)
+		if err != nil {
+			return err
+		}
+		time.Sleep(scanDelays[(round+int(number(a.Request, "id")))%len(scanDelays)])
+		if round == 0 {
+			first.cancel()
+		} else if err = l.deregister(first); err != nil {
+			return err
+		}
+		if _, err = l.read(second, firstScan); err != nil || round == len(scanDelays)-1 {
+			return err
+		}
+		if err = l.deregister(second); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deregister ends a subscription, and waits for the error by which the store confirms that.
+func (l *lane) deregister(s *subscription) error {
+	defer s.cancel()
+	s.request.Request = &cdcpb.ChangeDataRequest_Deregister_{Deregister: &cdcpb.ChangeDataRequest_Deregister{}}
+	_ = s.stream.Send(s.request)
+	_, err := l.read(s, goal{isLast: func(*cdcpb.Event_Row) bool { return false }})
+	return err
+}
+
+// open sends the request for a subscription, which ends with the program at the latest.
+func (l *lane) open(a ask) (*subscription, error) {
 	target, err := l.locate(l.border(a.At))
 	if err != nil {
 		return nil, err
@@ -67,9 +122,7 @@ func (l *lane) subscribe(a ask) (message, error) {
 	}
 	ctx, cancel := context.WithCancel(l.ctx)
 	s := &subscription{cancel: cancel, arrivals: make(chan arrival, queuedBatches)}
-	l.feeds[id] = s
-	stream, err := cdcpb.NewChangeDataClient(conn).EventFeed(ctx)
-	if err != nil {
+	if s.stream, err = cdcpb.NewChangeDataClient(conn).EventFeed(ctx); err != nil {
 		return nil, rpcFailure("TiKV", err)
 	}
 	start, end := l.border(cmp.Or(text(a.Request, "start_key"), firstKey)), l.border(cmp.Or(text(a.Request, "end_key"), endKey))
@@ -79,8 +132,7 @@ func (l *lane) subscribe(a ask) (message, error) {
 	if a.Request["to_region_end"] == true {
 		end = target.EndKey
 	}
-	// Recv reports an error of Send. TiKV deregisters when the stream of requests ends, so there is no CloseSend.
-	_ = stream.Send(&cdcpb.ChangeDataRequest{
+	s.request = &cdcpb.ChangeDataRequest{
 		Header:       &cdcpb.Header{ClusterId: l.header.ClusterId, TicdcVersion: ticdcVersion},
 		RegionId:     target.Id,
 		RegionEpoch:  target.RegionEpoch,
@@ -91,14 +143,16 @@ func (l *lane) subscribe(a ask) (message, error) {
 		ExtraOp:      kvrpcpb.ExtraOp_ReadOldValue,
 		FilterLoop:   a.Request["filter_loop"] == true,
 		Request:      &cdcpb.ChangeDataRequest_Register_{Register: &cdcpb.ChangeDataRequest_Register{}},
-	})
-	go s.receive(ctx, stream)
-	return l.read(s, goal{isLast: func(row *cdcpb.Event_Row) bool { return row.Type == cdcpb.Event_INITIALIZED }})
+	}
+	// Recv reports an error of Send. TiKV deregisters when the stream of requests ends, so there is no CloseSend.
+	_ = s.stream.Send(s.request)
+	go s.receive(ctx)
+	return s, nil
 }
 
-func (s *subscription) receive(ctx context.Context, stream cdcpb.ChangeData_EventFeedClient) {
+func (s *subscription) receive(ctx context.Context) {
 	for {
-		batch, err := stream.Recv()
+		batch, err := s.stream.Recv()
 		select {
 		case s.arrivals <- arrival{batch, err, time.Now()}:
 		case <-ctx.Done():

@@ -91,3 +91,28 @@ func TestAFirstScanThatNeverEndsShowsAHang(t *testing.T) {
 		expect(t, l.repeat(steps, strings.NewReader(""), io.Discard), code)
 	}
 }
+
+func TestAnAbandonedScanEndsAllSubscriptionsButTheLast(t *testing.T) {
+	f, l := newFake(t, "")
+	f.feedRequests = make(chan *cdcpb.ChangeDataRequest, 99)
+	f.scan = rows(&cdcpb.Event_Row{Type: cdcpb.Event_INITIALIZED})
+	l.stall = time.Minute
+	do(t, l, "begin", beginning)
+	expectJSON(t, do(t, l, "abandon-scan", `{"id": 1}`), `{}`)
+	deregistered := 0
+	for len(f.feedRequests) > 0 {
+		if (<-f.feedRequests).GetDeregister() != nil {
+			deregistered++
+		}
+	}
+	expect(t, deregistered, 2*len(scanDelays)-2) // the very first one only closes its stream
+	expect(t, len(l.feeds), 0)
+}
+
+func TestAScanThatNeverEndsBesideAnAbandonedOneShowsAHang(t *testing.T) {
+	f, l := newFake(t, "")
+	f.feedRequests = make(chan *cdcpb.ChangeDataRequest, 99)
+	l.stall = time.Millisecond
+	do(t, l, "begin", beginning)
+	expect(t, try(l, "abandon-scan", `{"id": 1}`), errUnanswered)
+}

@@ -150,6 +150,8 @@ func (l *lane) carryOut(a ask) (message, error) {
 		return l.wake(number(a.Request, "start_version"))
 	case "subscribe":
 		return l.subscribe(a)
+	case "abandon-scan":
+		return nil, l.abandonScan(a)
 	case "drain":
 		return l.drain(a.Request)
 	case "split", "merge", "change-leader", "restart", "compact", "safe-point":
