@@ -26,7 +26,7 @@ from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from tests.support.docker.local_image import IMAGE, ensure_local_image
 from tests.support.docker.remote_engine import remote_engine
-from tests.support.docker.shell import SMALLEST, SUBNET, Shell
+from tests.support.docker.shell import SMALLEST, SUBNET, Shell, wait_until
 from tests.support.needs import need_root
 
 one_engine = pytest.mark.xdist_group("remote-engine")
@@ -102,6 +102,27 @@ def test_the_bank_is_valid_under_verified_faults(engine, shell):
     assert len(logs) == 3
     assert all(log.stat().st_size for log in logs)
     assert engine.api.containers(all=True, filters={"label": "quorumquake.cluster"}) == []
+    assert find_clusters(engine) == []
+
+
+@one_engine
+def test_two_jobs_each_reach_their_own_cluster(engine, shell):
+    two = ("--seeds", "1-2", "--jobs", "2", "--nemesis", "none", "--kv", "1", "--time-limit", "10m")
+    process = shell.start("run", "set", "--cluster", "docker", *two, *SMALLEST, *shell.images)
+
+    def are_both_served():
+        histories = shell.folder.glob("runs/set/*-seed*/history.jsonl")
+        return sum(each.read_bytes().count(b'"ok"') > 20 for each in histories) == 2
+
+    try:
+        wait_until(are_both_served, process)
+        servers = engine.api.containers(filters={"label": "quorumquake.part=server"})
+        cores = {engine.api.inspect_container(each)["HostConfig"]["CpusetCpus"] for each in servers}
+    finally:
+        process.terminate()
+        out, err = process.communicate()
+    assert process.returncode == ExitCode.INTERRUPTED, out + err
+    assert len(cores) == min(2, len(os.sched_getaffinity(0)))
     assert find_clusters(engine) == []
 
 
