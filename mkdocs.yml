@@ -129,6 +129,7 @@ nav:
       - reference/changed-lines.md
       - reference/programs.md
       - reference/request-programs.md
+      - reference/excuses-of-programs.md
       - reference/request-trace.md
       - reference/message-record.md
       - reference/rules.md
