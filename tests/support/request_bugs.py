@@ -336,3 +336,32 @@ class ReadCommittedStopsAtLockRecord(ModelStore):
         is_covered = any(write.kind == "Lock" for write in self.row(key).writes[:1])
         is_weak = request.get("context", {}).get("isolation_level") == "RC"
         return None if is_covered and is_weak else super().read(key, request)
+
+
+@shows("feed-stalled")
+class FeedKeepsLockOfOverlappedRollback(ModelStore):
+    """The feed sends the rollback that only marks a commit, but tracks its lock until the key gets another one."""
+
+    def __init__(self):
+        super().__init__()
+        self.kept = {}
+
+    def live_events(self, key):
+        marked = {write.commit_ts for write in self.row(key).writes if write.overlapped}
+        lock = self.before[key].exclusive if key in self.before else None
+        for event in super().live_events(key):
+            if event["type"] == "PREWRITE":
+                self.kept.pop(key, None)
+            elif (
+                lock and lock.kind in ("Put", "Del") and lock.start_ts == event["start_ts"] and lock.start_ts in marked
+            ):
+                self.kept[key] = lock.start_ts
+            yield event
+
+    def subscribe(self, request):
+        if not self.subscriptions:
+            self.kept.clear()
+        return super().subscribe(request)
+
+    def resolved_ts(self, feed):
+        return min([super().resolved_ts(feed), *(ts for key, ts in self.kept.items() if feed.covers(key))])

@@ -29,6 +29,7 @@ from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.steps import Program, Step
 
 _HISTORIES: Final = "many-versions"  # stands for the steps ``versions`` that do more than give a key its first value
+_ANY_WAIT: Final = "any-wait"  # stands for the steps ``wait`` that follow no rollback without a record of its own
 # In how many of a hundred programs a kind may occur. All other kinds may occur in all.
 _SHARES: Final = {
     **dict.fromkeys(("pessimistic", "async", "one-phase", "held", "lost", "long", "delete", "lock-only"), 80),
@@ -37,7 +38,7 @@ _SHARES: Final = {
         ("fast-assertions", "strict-assertions", "check", "replicated", "imported", "collect", "brief"), 35
     ),
     **dict.fromkeys(("pipelined", "shared-lock", _HISTORIES), 25),
-    "wait": 30,
+    _ANY_WAIT: 30,
     "waits": 12,
     "flashback": 12,
 }
@@ -182,7 +183,8 @@ def _follow(sketch: Sketch) -> None:
         sketch.add(Step(stream.choice(list(world.subscriptions)), "unsubscribe"))
     # A resolved timestamp can be wrong only while a transaction has its commit timestamp, and still holds locks.
     is_committing = any(each.commit and each.commit.ts and each.commit.open for each in world.clients.values())
-    if world.subscriptions and "wait" not in world.used and sketch.may("wait", 25 if is_committing else 2):
+    may_wait = world.subscriptions and "wait" not in world.used
+    if may_wait and (sketch.has_marked_commit or sketch.may(_ANY_WAIT, 25 if is_committing else 2)):
         sketch.add(Step(0, "wait"))
 
 
@@ -229,4 +231,5 @@ def _finish(sketch: Sketch) -> None:
         _at_once(sketch, scripts.reader(sketch))
     if world.subscriptions and "wait" not in sketch.without:
         sketch.add(Step(0, "collect"))
-        sketch.add(Step(0, "wait"))
+        if sketch.has_marked_commit or _ANY_WAIT not in sketch.without:
+            sketch.add(Step(0, "wait"))

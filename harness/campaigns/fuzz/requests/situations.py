@@ -83,7 +83,15 @@ def situations_of(
         if after is not before:
             yield ask.call, has_feed, lock, lock_state(after, ts), _newest(after, ts)
         if has_feed and before.exclusive and before.exclusive.kind in CHANGES and after is not before:
-            yield _Broad(ask.call, "followed lock", (bool(after.locks), _overlap(after) != _overlap(before)))
+            yield _Broad(ask.call, "followed lock", (bool(after.locks), marks_commit(before, after)))
+
+
+def marks_commit(before: Row, after: Row) -> bool:
+    """Return whether a prewritten put or delete was rolled back by a mark in the commit at its start_ts."""
+    lock = before.exclusive
+    if not lock or lock.kind not in CHANGES or after.locks:
+        return False
+    return any(each.overlapped and each.commit_ts == lock.start_ts for each in after.writes)
 
 
 def _among_records(ask: Ask, ts: int, before: Row, after: Row) -> Iterator[_Broad]:

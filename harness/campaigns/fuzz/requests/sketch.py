@@ -7,7 +7,7 @@ from collections.abc import Collection, Hashable, Iterator, Mapping
 from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Inquiry, World
 from quorumquake.harness.campaigns.fuzz.requests.play import answered_by, open_world, take
-from quorumquake.harness.campaigns.fuzz.requests.situations import cost_of, keys_met, situations_of
+from quorumquake.harness.campaigns.fuzz.requests.situations import cost_of, keys_met, marks_commit, situations_of
 from quorumquake.harness.core.request_steps import FAULTS, MOMENTS, ROWS
 from quorumquake.harness.core.requests import Ask, Message
 from quorumquake.harness.core.rng import Stream
@@ -24,6 +24,8 @@ class Sketch:
         rows: the keys on which the program's clients meet.
         requests: how many requests the steps have sent. ``cost`` weighs them by the work of a store.
         situations: what these requests have met in the model.
+        has_marked_commit: whether, since the last ``wait``, a rollback has ended a lock that the feed followed, and
+            has only marked a commit. The feed must notice that, or its resolved timestamp stalls.
         settled: the inquiries that their clients have taken up.
     """
 
@@ -35,6 +37,7 @@ class Sketch:
         self.world = World(frozenset(settings))
         self.requests = self.cost = 0
         self.situations: set[Hashable] = set()
+        self.has_marked_commit = False
         self.settled: set[Inquiry] = set()
         self._faults = stream.choice((0, 8, 20, 35))
         self._numbers = 0
@@ -50,6 +53,7 @@ class Sketch:
             return False
         self.steps.append(step)
         self.requests += len(self.world.sent)
+        self.has_marked_commit &= step.call != "wait"
         return True
 
     def _answer(self, ask: Ask) -> Message:
@@ -58,6 +62,7 @@ class Sketch:
         answer = store.answer(ask)
         states = [(before, store.row(key)) for key, before in rows.items()]
         self.situations.update(situations_of(ask, answer, states, has_feed=bool(self.world.subscriptions)))
+        self.has_marked_commit |= bool(self.world.subscriptions) and any(marks_commit(*each) for each in states)
         self.cost += cost_of(ask, has_written=any(before is not after for before, after in states))
         return answer
 

@@ -7,7 +7,8 @@ from quorumquake.harness.campaigns.fuzz.requests.draw import draw_batch, draw_pr
 from quorumquake.harness.campaigns.fuzz.requests.play import settings_of
 from quorumquake.harness.core.request_steps import BASIC, EVENTS, KINDS, NEVER_DRAWN, SETTINGS
 from quorumquake.harness.core.rng import Streams
-from tests.support.request_programs import drawn, sent_by
+from tests.support.request_bugs import FeedKeepsLockOfOverlappedRollback
+from tests.support.request_programs import drawn, outcomes_on, sent_by
 
 
 def test_a_seed_draws_the_same_programs():
@@ -68,3 +69,16 @@ def test_in_one_batch_readers_overtake_commits_and_prewrites(seed):
     assert any("commit_ts_expired" in each.answer.get("error", ()) for each in sent)
     fallen_back = [each.request for each in sent if each.request.get("try_one_pc") and not each.answer]
     assert any(request.get("context", {}).get("is_retry_request") for request in fallen_back)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [1, 2])
+def test_in_one_batch_a_wait_follows_a_rollback_that_only_marks_a_commit(seed):
+    programs = draw_batch(Streams(seed), 120, (), (), with_events=0)
+    last = (
+        each.sent[-1]
+        for program in programs
+        for each in outcomes_on(FeedKeepsLockOfOverlappedRollback, program)
+        if each.sent
+    )
+    assert any(each.answer.get("stalled") for each in last)
