@@ -7,6 +7,7 @@ import re
 from typing import Final
 
 from quorumquake.cluster.hosts.host import ServerProfile
+from quorumquake.harness.history.damaged_files import MAY_NAME_DAMAGE
 from quorumquake.harness.history.panic_words import (
     BACKTRACE,
     CUT,
@@ -92,9 +93,12 @@ def _mended(log: list[str], number: int, profile: ServerProfile) -> str:
 def _cut_with_excuse(line: str) -> str:
     """Shorten a line of a log, but keep the words that excuse the server's exit, even at the end of a long message."""
     words = own_words(0, [line], is_crash=False)
-    message = words.find(_EXCUSE) if words and words.is_whole else TRACE.split(line)[0]
-    excuse = _EXCUSE.search(message)
-    return cut(line, excuse[0] if excuse and excuse.end() > _LENGTH else "")
+    kept = []
+    for pattern in (_EXCUSE, MAY_NAME_DAMAGE):
+        message = words.find(pattern) if words and words.is_whole else TRACE.split(line)[0]
+        if (excuse := pattern.search(message)) and excuse.end() > _LENGTH:
+            kept.append(excuse[0])
+    return cut(line, " ".join(kept))
 
 
 def cut(line: str, kept: str = "") -> str:

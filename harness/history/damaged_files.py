@@ -12,6 +12,7 @@ NOTICED: Final = "noticed"  # that at the removal: the first line of the log tha
 # The errors of RocksDB and of Raft Engine, and the mark that TiKV leaves after one. The word "corruption" alone is not
 # enough: "meta corruption detected" is a bug in raftstore.
 _ERRORS: Final = (r"Corruption[:(]", "panic_mark_file")
+MAY_NAME_DAMAGE: Final = re.compile("|".join([*_ERRORS, r"\b\d+\.(?:sst|blob)\b"]))
 # After any kill, Raft Engine calls the unused end of its file a corruption.
 _ROUTINE: Final = re.compile(r'^.{0,100}(?:\[|"level":")(?:DEBUG|INFO)|Truncating log file due to broken batch')
 

@@ -18,6 +18,7 @@ from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.damaged_files import FILES, line_on_damage
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
 
@@ -228,3 +229,12 @@ def test_a_server_whose_starts_are_in_vain_is_started_less_often(line, starts, a
 def test_a_failed_start_whose_log_lacks_its_last_line_does_not_hide_the_cause():
     (entry,) = watched(NO_QUORUM, f'{TIME} [INFO] ["run server failed soon"]').found(0)
     assert (entry.failed_starts, entry.reason, entry.is_hopeless) == (2, NO_QUORUM, False)
+
+
+@pytest.mark.parametrize(
+    ("cause", "is_named"),
+    [("Corruption: block checksum mismatch", True), ("No such file: 000382.sst", True), ("", False)],
+)
+def test_a_long_panic_keeps_the_words_that_name_the_damage(cause, is_named):
+    words = ended(panic(f"failed to ingest ssts {'A7' * 500}: {cause}")).last_words
+    assert bool(line_on_damage(words, {FILES: [{"path": "db/000382.sst"}]})) == is_named
