@@ -60,17 +60,26 @@ class Books:
         extra = shows & (self._earliest_commit() > point)
         return Breaches(missing, lacks & shows & ~missing & ~extra, extra)
 
+    def shown_at(self) -> Longs:
+        """Return when a client first learnt that the transfer had committed: by its answer, or by reading it."""
+        return np.minimum(np.where(self._audit.is_owed, self.ended, NEVER), self._least_of_readers(self._history.time))
+
     def _latest_commit(self) -> Longs:
         """Return the commit timestamp, or else the lowest timestamp at which an operation saw the transfer."""
+        fields = self._history.fields
+        read_at = np.where(fields["ts"] > 0, fields["ts"], fields["commit_ts"])
+        return np.where(self.commit_ts > 0, self.commit_ts, self._least_of_readers(read_at))
+
+    def _least_of_readers(self, values: Longs) -> Longs:
+        """Return the least positive value among the completions that saw the transfer; ``NEVER`` if none did."""
         history = self._history
-        read_at = np.where(history.fields["ts"] > 0, history.fields["ts"], history.fields["commit_ts"])
-        readers = np.flatnonzero((history.type == OK_CODE) & (read_at > 0))
+        readers = np.flatnonzero((history.type == OK_CODE) & (values > 0))
         reader, rows = rows_of(history, readers)
         place = places_in(self._audit.ids, history.rows["writer"][rows])
         is_seen = (place >= 0) & (history.rows["kind"][rows] == READ)
-        seen_at = np.full(len(self.commit_ts), NEVER, np.int64)
-        np.minimum.at(seen_at, place[is_seen], read_at[readers[reader[is_seen]]])
-        return np.where(self.commit_ts > 0, self.commit_ts, seen_at)
+        least = np.full(len(self.commit_ts), NEVER, np.int64)
+        np.minimum.at(least, place[is_seen], values[readers[reader[is_seen]]])
+        return least
 
     def _earliest_commit(self) -> Longs:
         """Return the commit timestamp, or else one more than the highest timestamp from before the transfer began."""

@@ -154,7 +154,7 @@ class _Judge:
         assert record.struck is not None
         since, allowed = strict_since(record.states), record.struck.allowed_gap
         is_early = np.where(self._audit.is_owed, books.ended, books.began) < since
-        is_early &= books.ended > strict_until(record.states)  # the second site had confirmed the older ones
+        is_early &= books.shown_at() > strict_until(record.states)  # the second site had confirmed the older ones
         is_explained = is_early & self._has_small_gap()
         why = f"{promise.sentence} It had entered sync by {instant(since)}, after these transfers"
         gap = f"{why}, while the second site still lacked fewer than {allowed} entries of each of their regions."

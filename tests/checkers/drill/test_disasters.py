@@ -117,6 +117,25 @@ def test_the_early_sync_is_recognised_by_its_cause(recorded):
     assert labels(run) == [("matches", "early-sync"), ("resembles", "early-sync")]
 
 
+@pytest.mark.parametrize(("seen_after_s", "relations"), [(60, {"matches"}), (0, {"matches", "resembles"})])
+def test_a_transfer_that_timed_out_in_sync_belongs_to_the_early_sync_unless_a_read_saw_it_then(
+    recorded, seen_after_s, relations
+):
+    run = recorded("early-sync")  # PD leaves sync after 50 s
+    late = next(each for each in run.transfers("fail") if 40 * SECOND < each["time"] < 46 * SECOND)
+    late["type"] = "info"
+    for op in (op for op in run.ops if op["f"] == "transfer" and op["value"]["id"] == late["value"]["id"]):
+        op["process"] = 999  # which ends with that transfer
+    reads = (op for op in run.ops if (op["type"], op["f"]) == ("ok", "read"))
+    reader = next(op for op in reads if op["time"] > max(late["time"], seen_after_s * SECOND))
+    account = late["value"]["from"]
+    for op in (op for op in run.ops if op["f"] == "read" and op["value"]["id"] == reader["value"]["id"]):
+        op["value"]["accounts"] = [account]
+    reader["value"]["read"] = [[account, 999_999_999, 1, late["value"]["id"], 0]]
+    run.check()
+    assert {relation for relation, _ in labels(run)} == relations
+
+
 def test_the_early_sync_does_not_excuse_the_loss_of_an_older_transfer(recorded):
     run = recorded("early-sync")
     run.lose(run.kept()[0])
