@@ -128,7 +128,7 @@ class Sort(ABC):
         return False
 
     def comes_first(self, turn: Turn) -> bool:
-        """Return whether the user's options depend on a round of this sort, which the search has not had."""
+        """Return whether the user's options depend on a round of this sort now."""
         del turn
         return False
 

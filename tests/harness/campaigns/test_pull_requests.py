@@ -106,6 +106,11 @@ def test_only_single_requests_get_the_base_and_they_come_first(tmp_path):
     assert [each.given for each in orders] == [{}] * 5
 
 
+def test_a_search_with_a_base_compares_it_in_every_fourth_round(tmp_path):
+    sorts = [each.recipe.sort for each in orders_of(tmp_path, 13, given={"against": "v8.5.4"})]
+    assert [at for at, sort in enumerate(sorts) if sort == "single-requests"] == [0, 4, 8, 12]
+
+
 @pytest.mark.parametrize(
     ("workload", "given", "words"),
     [(None, {"changes": "fail"}, "--changes needs --against"), ("bank", {"against": "v8.5.4"}, "bank rules them out")],

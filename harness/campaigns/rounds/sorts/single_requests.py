@@ -9,6 +9,7 @@ from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.releases import OLDEST, is_older
 from quorumquake.harness.campaigns.fuzz.trial import with_enough_stores
 from quorumquake.harness.campaigns.rounds.choices import SINGLE_REQUESTS, SMALL_LIMITS, version_in
+from quorumquake.harness.campaigns.rounds.components import components_of
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.ruled_out import WITH_REPLICAS, WITH_STORE_SETTINGS
 from quorumquake.harness.campaigns.rounds.sort import Offer, Turn
@@ -19,6 +20,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.plan import Plan
 
 _ONE_IN: Final = 3  # of these rounds has three stores, and one has API version 2
+_IN_LOCKSTEP_ONE_IN: Final = 4  # of all rounds; the others do not use the base
 
 
 class SingleRequests(Programs):
@@ -37,8 +39,11 @@ class SingleRequests(Programs):
         return turn.may_choose_load and not is_older(version_in(turn.given), OLDEST)
 
     def comes_first(self, turn: Turn) -> bool:
-        """Begin a search with ``--against``, however short it is."""
-        return bool(turn.tally.lockstep) and not turn.drawn
+        """Begin a search with ``--against``, and take every fourth round unless a diff divides the time."""
+        tally = turn.tally
+        is_aimed = tally.diff and components_of(tally.diff.paths)
+        is_due = not turn.drawn or (not is_aimed and _IN_LOCKSTEP_ONE_IN * turn.drawn <= tally.drawn)
+        return bool(tally.lockstep) and is_due
 
     def offer(self, sample: RoundOrder, plan: Plan, nemeses: Sequence[str]) -> Offer:
         """Raise a UsageError if the search has ``--against``, and could not compare the builds."""
