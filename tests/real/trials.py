@@ -258,6 +258,13 @@ TRIALS = {
         (local_engine,),
         is_finding=True,
     ),
+    "dropped-task": Run(
+        "quorumquake run bank --cluster docker --deep --backups --change-feed --seed 3 --time-limit 110s",
+        ExitCode.ANOMALY,
+        "log-backup-missing-write",
+        (disks,),
+        is_finding=True,
+    ),
     "log-backup": Reported(
         f"quorumquake run --scenario {_EXAMPLES}/early-log-checkpoint.toml",
         ExitCode.ANOMALY,
