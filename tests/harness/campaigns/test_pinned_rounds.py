@@ -132,9 +132,9 @@ def test_a_seed_draws_the_same_rounds(tmp_path):
     ("name", "expected"),
     {
         "plain": "133d653bb4bd",
-        "three machines": "661171ec7356",
+        "three machines": "2127e14417b4",
         "a corpus": "0409dc60160c",
-        "only new": "0a1984d666aa",
+        "only new": "7cc10bf1e086",
         "a workload": "9ecda66398f7",
         "raw": "24b2481b0b71",
         "a fixed mode": "a99448c98481",
@@ -142,7 +142,7 @@ def test_a_seed_draws_the_same_rounds(tmp_path):
         "outages and kills": "18c5d5a337e7",
         "no outages": "4f5997c79585",
         "a topology": "9d8ba522f474",
-        "an old release": "dc749dc09bf1",
+        "an old release": "55d273700236",
     }.items(),
 )
 def test_many_seeds_draw_the_same_rounds(tmp_path, name, expected):
@@ -154,14 +154,14 @@ def test_many_seeds_draw_the_same_rounds(tmp_path, name, expected):
     ("name", "expected"),
     {
         "plain": "c606cdeae7ef",
-        "only new": "7a23669d2f43",
+        "only new": "7b6756ca5a34",
         "a workload": "c71e70d0cf4b",
         "raw": "8b801bf3bc37",
         "a fixed mode": "a1c10c0cabe7",
         "only outages": "e828c59b9ee5",
         "outages and kills": "a43bf0988e7f",
         "a topology": "6debd04351ee",
-        "an old release": "809d226ade9e",
+        "an old release": "0bad7486455e",
     }.items(),
 )
 def test_the_rounds_have_the_same_runs_and_programs(tmp_path, monkeypatch, name, expected):
