@@ -136,8 +136,9 @@ def _repeats_lock_and_prewrite(program: Program) -> bool:
 
 
 def _is_stuck_after_late_lock(case: _Case) -> bool:
-    steps = case.trace.program.steps
-    return case.violation.rule == STUCK and any((step.call, step.mode) == ("repeat", "lock") for step in steps)
+    """Return whether a call is stuck in a program whose lock, or the rollback of a lock, may have come late."""
+    causes = (("repeat", "lock"), ("fair-lock", UNDONE))
+    return case.violation.rule == STUCK and any((step.call, step.mode) in causes for step in case.trace.program.steps)
 
 
 class _Wait(NamedTuple):
@@ -180,6 +181,8 @@ def _wait_of(case: _Case) -> _Wait | None:
 def _should_remove(exchange: Exchange, lock: MetLock) -> bool:
     if exchange.request == "status":
         return exchange.keys == lock.key and exchange.answer != "alive"
+    if lock.key in exchange.spared:
+        return False
     return exchange.request in ("resolve", "unlock") and (lock.key in exchange.keys or not exchange.keys)
 
 

@@ -183,6 +183,7 @@ class Exchange(msgspec.Struct, frozen=True, omit_defaults=True):
         listed: the keys of an async commit, as the prewrite or the lock of its primary key lists them.
         values: the keys and values that a lock has returned.
         lock: the lock that the request has met, if the answer is ``locked``.
+        spared: the keys that an ``unlock`` must leave locked, because their locks have a later ``for_update_ts``.
     """
 
     request: str
@@ -195,6 +196,7 @@ class Exchange(msgspec.Struct, frozen=True, omit_defaults=True):
     listed: str = ""
     values: tuple[tuple[str, str], ...] = ()
     lock: MetLock | None = None
+    spared: str = ""
 
 
 class FeedEvent(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -21,6 +21,7 @@ type Exchange struct {
 	Last    int         `json:"last"`
 	Keys    string      `json:"keys,omitempty"`
 	Listed  string      `json:"listed,omitempty"`
+	Spared  string      `json:"spared,omitempty"`
 	Values  [][2]string `json:"values,omitempty"`
 	Lock    MetLock     `json:"lock,omitzero"`
 }
@@ -41,11 +42,15 @@ type exchangeLog struct {
 	exchanges []Exchange
 	positions map[string]int // in exchanges, by the text of an exchange without its counts
 	total     int
+	lockedAt  map[lockID]uint64 // the for_update_ts of the last accepted request; a lock that exists has at least that
 	holdings  *holdings
 }
 
 func newExchangeLog(keys [][]byte) *exchangeLog {
-	return &exchangeLog{keys: keys, txns: map[uint64]int{}, positions: map[string]int{}, holdings: newHoldings()}
+	return &exchangeLog{
+		keys: keys, txns: map[uint64]int{}, positions: map[string]int{}, lockedAt: map[lockID]uint64{},
+		holdings: newHoldings(),
+	}
 }
 
 func (l *exchangeLog) follow(startTS uint64, txn int) {
@@ -116,6 +121,11 @@ func (l *exchangeLog) describeRequest(req *tikvrpc.Request) (exchange Exchange) 
 		exchange.Request, startTS = "resolve", r.StartVersion
 	case *kvrpcpb.PessimisticRollbackRequest:
 		exchange.Request, startTS = "unlock", r.StartVersion
+		for _, key := range l.keys {
+			if l.lockedAt[lockID{startTS, string(key)}] > r.ForUpdateTs {
+				exchange.Spared += l.names(key)
+			}
+		}
 	default:
 		return exchange
 	}
@@ -143,6 +153,10 @@ func (l *exchangeLog) describeAnswer(exchange *Exchange, req *tikvrpc.Request, r
 			exchange.Listed = l.names(r.LockInfo.PrimaryLock) + l.names(r.LockInfo.Secondaries...)
 		}
 	case *kvrpcpb.PessimisticLockResponse:
+		lock := req.PessimisticLock()
+		for _, key := range keysOf(req) {
+			l.lockedAt[lockID{lock.StartVersion, string(key)}] = lock.ForUpdateTs
+		}
 		if keys := keysOf(req); len(r.Values) == len(keys) {
 			for i, key := range keys {
 				exchange.Values = append(exchange.Values, [2]string{l.names(key), unpadded(string(r.Values[i]))})

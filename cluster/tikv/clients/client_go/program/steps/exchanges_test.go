@@ -44,6 +44,29 @@ func TestEqualExchangesAreCountedAndGoToAStuckCall(t *testing.T) {
 	}
 }
 
+func TestAnUnlockSparesTheKeysThatWereLastLockedAtALaterTimestamp(t *testing.T) {
+	a, b, c := []byte("0/a"), []byte("0/b"), []byte("0/c")
+	exchanges := newExchangeLog([][]byte{a, b, c})
+	exchanges.follow(10, 1)
+	lock := func(key []byte, forUpdateTS uint64, errs ...*kvrpcpb.KeyError) {
+		request := &kvrpcpb.PessimisticLockRequest{
+			StartVersion: 10, ForUpdateTs: forUpdateTS, Mutations: []*kvrpcpb.Mutation{{Key: key, Op: kvrpcpb.Op_PessimisticLock}},
+		}
+		answer := &tikvrpc.Response{Resp: &kvrpcpb.PessimisticLockResponse{Errors: errs}}
+		exchanges.add(tikvrpc.NewRequest(tikvrpc.CmdPessimisticLock, request), answer, nil)
+	}
+	lock(a, 11)
+	lock(a, 12, &kvrpcpb.KeyError{Retryable: "refused"})
+	lock(b, 12)
+	lock(c, 12)
+	lock(c, 11) // a late copy, whose lock may be a new one
+
+	unlock := &kvrpcpb.PessimisticRollbackRequest{StartVersion: 10, ForUpdateTs: 11}
+	if got := exchanges.describeRequest(tikvrpc.NewRequest(tikvrpc.CmdPessimisticRollback, unlock)); got.Spared != "b" {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestAStatusIsDecidedOnlyIfClientGoCachesIt(t *testing.T) {
 	for want, answer := range map[string]*kvrpcpb.CheckTxnStatusResponse{
 		"alive":       {LockTtl: 1},
