@@ -82,17 +82,18 @@ def _exact_fields(key: str, lock: Lock) -> dict[str, tuple[object, object]]:
 def _scan(state: State, request: Message, answer: Message) -> Iterator[str]:
     found = [(each.get("key", ""), each.get("lock_version", 0)) for each in _single(answer.get("locks", []))]
     keys, low, high = [key for key, _ in found], request["start_key"], request["end_key"]
+    highest = request.get("max_version", 0)  # a scan below the first transaction asks for 0, which a request omits
     is_inside = all(low <= key < high for key in keys) and len(set(found)) == len(found)
     if not is_inside or keys != sorted(keys) or len(answer.get("locks", ())) > request["limit"]:
         yield f"The scan of locks returned {', '.join(keys)}, against its range, its order or its limit."
-    elif newer := [owner for _, owner in found if owner > request["max_version"]]:
-        yield f"The scan of locks up to {request['max_version']} returned one of transaction {newer[0]}."
+    elif newer := [owner for _, owner in found if owner > highest]:
+        yield f"The scan of locks up to {highest} returned one of transaction {newer[0]}."
     end = keys[-1] if len(found) >= request["limit"] else high
     for key, locks in state.locks.items():
         for owner, lock in locks.items():
             # Before v7.6 a scan does not show the locks in memory.
             is_due = lock.is_certain and (lock.kind != PESSIMISTIC or not state.keeps_locks_in_memory)
-            if is_due and low <= key < end and owner <= request["max_version"] and (key, owner) not in found:
+            if is_due and low <= key < end and owner <= highest and (key, owner) not in found:
                 yield f"The scan of locks missed that of transaction {owner} on {key}."
 
 

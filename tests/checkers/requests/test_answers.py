@@ -121,6 +121,14 @@ def test_one_wrong_answer_breaks_its_rule(steps, answer, rule, words):
     assert (broken.rule, words in broken.explanation) == (rule, True), broken.explanation
 
 
+def test_a_scan_of_locks_below_the_first_transaction_finds_none():
+    outcomes = outcomes_on(ModelStore, program_of(f"{PREWRITTEN}; 0 split b; 2 subscribe a; 0 wait"))
+    (scan,) = (sent for sent in outcomes[-2].sent if sent.call == "KvScanLock" and "max_version" not in sent.request)
+    assert broken_promise(outcomes) is None
+    scan.answer["locks"] = [lock(key="b")]
+    assert "up to 0 returned one of transaction 1" in broken_promise(outcomes).explanation
+
+
 @pytest.mark.parametrize(("begin", "error"), [("1 begin", "conflict"), (LOCKED, "abort")])
 def test_the_repeat_of_a_committed_prewrite_must_succeed(begin, error):
     program = program_of(f"{begin}; {LATE}; 1 commit; 1 late")
