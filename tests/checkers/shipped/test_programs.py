@@ -1,4 +1,4 @@
-"""A program matches a shipped finding only by its cause. The records come from TiKV's master of August 2026."""
+"""A program matches a shipped finding only by its cause. The records come from real builds of TiKV."""
 
 from __future__ import annotations
 
@@ -88,6 +88,9 @@ def test_an_older_record_without_requests_only_resembles(name):
 
 NEAR_MISSES = {
     "the store keeps a lock that it was told to remove": with_exchanges(PRIMARY, also("unlock", "a")),
+    "the store keeps a lock that is no newer than its rollback": with_exchanges(
+        f"{PRIMARY} after a late rollback", changing("unlock", "accepted", spared="")
+    ),
     "the store keeps the locks of a region": with_exchanges(PRIMARY, also("unlock", "")),
     "the store keeps a stale primary lock": with_exchanges(PRIMARY, also("status", "a", "committed")),
     "the client asks for the status for ever": with_exchanges(PRIMARY, changing("status", "committed", last=867)),
