@@ -6,7 +6,7 @@ import contextlib
 import math
 import secrets
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -86,12 +86,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
     with contextlib.ExitStack() as stack:
         if folder:
             stack.enter_context(reserved(folder))
-            tally = continued(folder, RoundsTally, FIXED_IN_ROUNDS, typed, workload)
-            for each in tally.rounds:
-                sort_of(each.recipe)  # refuses the search of a newer version now, and not after its last round
-        else:
-            given = {name: value for name, value in typed.items() if name in FIXED_IN_ROUNDS}
-            tally = RoundsTally(typed.get("seed", secrets.randbits(32)), workload, given)
+        tally = _tally_of(folder, workload, typed)
         require_single_requests(tally)
         add_diff(tally, options.diff, folder)
         sample = _checked_sample(tally)
@@ -110,10 +105,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             folder = new_folder(tally.seed, typed)
             stack.enter_context(reserved(folder))
         write_tally(folder, tally)
-        say(f"exploring on {count(len(usable), 'Docker engine')}, seed {tally.seed}, recording to {folder}")
-        say(f"drawing from {planned_faults(tally.nemeses, details=options.details)}")
-        for sentence in (*describe_diff(tally), *on_known_bugs):
-            say(sentence)
+        _announce(tally, folder, len(usable), on_known_bugs, details=options.details)
         if corpus:
             say(f"the corpus {options.corpus} has {count(len(corpus.rounds), 'round')} of earlier searches")
         codes = []
@@ -138,6 +130,25 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         code = worst_code([*codes, code_of_search(tally)])
         summary = summarise_search(folder, tally, code, interrupted=is_stopped, version=common.version)
         return _present(summary, options, junit_file)
+
+
+def _tally_of(folder: Path | None, workload: str | None, typed: Mapping[str, Any]) -> RoundsTally:
+    """Return the tally of the search that goes on in this folder, or that of a new search if there is no folder."""
+    if folder is None:
+        given = {name: value for name, value in typed.items() if name in FIXED_IN_ROUNDS}
+        return RoundsTally(typed.get("seed", secrets.randbits(32)), workload, given)
+    tally = continued(folder, RoundsTally, FIXED_IN_ROUNDS, typed, workload)
+    for each in tally.rounds:
+        sort_of(each.recipe)  # refuses the search of a newer version now, and not after its last round
+    return tally
+
+
+def _announce(tally: RoundsTally, folder: Path, engines: int, on_known_bugs: Iterable[str], *, details: bool) -> None:
+    """Say where the search runs, what it draws from, and what it aims at or leaves out."""
+    say(f"exploring on {count(engines, 'Docker engine')}, seed {tally.seed}, recording to {folder}")
+    say(f"drawing from {planned_faults(tally.nemeses, details=details)}")
+    for sentence in (*describe_diff(tally), *on_known_bugs):
+        say(sentence)
 
 
 def _present(summary: RoundsSummary, options: ExploreOptions, junit_file: Path | None) -> ExitCode:
