@@ -7,23 +7,19 @@ process, so any other one can remove the delay, and without a delay the process 
 
 from __future__ import annotations
 
-import contextlib
 import os
 import platform
-import re
 import struct
 import sys
-from collections.abc import Iterator
 from typing import Any, Final
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.linux.loaded_objects import loaded_objects, read_exactly
-from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, ProcessEnded, has_capabilities
+from quorumquake.cluster.linux.loaded_objects import loaded_objects, opened_memory, read_exactly
+from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, has_capabilities
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 
 _FUNCTIONS: Final = ("fsync", "fdatasync")
-_C_LIBRARY: Final = re.compile(r"lib(c|pthread)[.-]")
 _WORD: Final = struct.Struct("<Q")
 
 # The data: the delay as a timespec, the number of delayed calls, their sleep in ns, and the address of each function.
@@ -90,10 +86,10 @@ class SyncDelay:
     def __init__(self, pid: int) -> None:
         self._pid = pid
         self._before = (0, 0)
-        with self._opened() as memory:
+        with opened_memory(self._pid) as memory:
             objects = list(loaded_objects(pid, memory))
             self._slots = {at: name for each in objects for at, name in each.slots_of(_FUNCTIONS).items()}
-        self._libraries = [each for each in objects if _C_LIBRARY.match(each.name)]
+        self._libraries = [each for each in objects if each.is_c_library]
         # The loader allocates memory in the end of its own last page. The C library is among the first to be loaded.
         hosts = [*self._libraries, *(each for each in objects if not each.name.startswith("ld-"))]
         self._code_at = next(filter(None, (each.unused_room(len(_code(0)), for_code=True) for each in hosts)), 0)
@@ -105,7 +101,7 @@ class SyncDelay:
             raise EnvironmentFailure("slow syncs need a server that is dynamically linked with glibc, and this is not")
         if delay_ms and not (self._code_at and self._data_at):
             raise EnvironmentFailure("the server's memory has no room for the code that delays its syncs")
-        with self._opened() as memory:
+        with opened_memory(self._pid) as memory:
             if delay_ms:
                 self._divert(memory, delay_ms)
             else:
@@ -127,7 +123,7 @@ class SyncDelay:
 
     def get(self) -> int:
         """Return the delay that is in force; 0 if there is none."""
-        with self._opened() as memory:
+        with opened_memory(self._pid) as memory:
             if not self._diverted(memory):
                 return 0
             seconds, nanoseconds = _PAIR.unpack(read_exactly(memory, self._data_at, _PAIR.size))
@@ -146,7 +142,7 @@ class SyncDelay:
         return Evidence(syncs > 0 and slept_ns >= syncs * delay_ms * MILLISECOND, measured)
 
     def _read_counts(self) -> tuple[int, int]:
-        with self._opened() as memory:
+        with opened_memory(self._pid) as memory:
             syncs, slept_ns = _PAIR.unpack(read_exactly(memory, self._data_at + _COUNTS_AT, _PAIR.size))
         return syncs, slept_ns
 
@@ -160,13 +156,3 @@ class SyncDelay:
 
     def _target_at(self, number: int) -> int:
         return self._data_at + _TARGETS_AT + number * _WORD.size
-
-    @contextlib.contextmanager
-    def _opened(self) -> Iterator[int]:
-        try:
-            with open(f"/proc/{self._pid}/mem", "r+b", buffering=0) as file:  # noqa: PTH123
-                yield file.fileno()
-        except (FileNotFoundError, ProcessLookupError):
-            raise ProcessEnded(self._pid) from None
-        except OSError as error:
-            raise EnvironmentFailure(f"cannot change the memory of process {self._pid}: {error.strerror}") from None

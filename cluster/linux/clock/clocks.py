@@ -1,8 +1,9 @@
 """The clocks of a cluster's processes: skewed one process at a time, and read as the process reads them.
 
 Containers share the clock of the machine, which never changes. Instead, each process gets a patch of the code by which
-it reads the time (`vdso.py`). For that it stops for a few milliseconds. What its clocks show is not computed from the
-patch: the process itself reads them, between two system calls that give the true time.
+it reads the time (`vdso.py`), and its timed waits follow that time (`deadlines.py`). For that it stops for a few
+milliseconds. What its clocks show is not computed from the patch: the process itself reads them, between two system
+calls that give the true time.
 
 The patch is the only record of a skew. So another harness can find and undo it, and a new process has true time.
 """
@@ -26,6 +27,7 @@ import msgspec
 
 from quorumquake.cluster.api import Capability, Evidence
 from quorumquake.cluster.linux.clock import ptrace
+from quorumquake.cluster.linux.clock.deadlines import Deadlines
 from quorumquake.cluster.linux.clock.ptrace_stop import StoppedProcess
 from quorumquake.cluster.linux.clock.vdso import (
     CLOCK_GETTIME,
@@ -49,7 +51,8 @@ from quorumquake.cluster.linux.clock.vdso import (
     patch,
     vdso_address,
 )
-from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, ProcessEnded, has_capabilities, is_frozen
+from quorumquake.cluster.linux.loaded_objects import opened_memory
+from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, has_capabilities, is_frozen
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 
@@ -132,6 +135,7 @@ def change_clocks(pid: int, update: Update) -> ClockChange:
     check_room(vdso)
     low = vdso_address(pid)
     _check_supported(pid)
+    deadlines = Deadlines(pid)
     with StoppedProcess(pid, low, low + len(vdso.image)) as stopped:
         page = _VdsoPage(stopped, vdso, low)
         clocks = page.clocks()
@@ -141,10 +145,13 @@ def change_clocks(pid: int, update: Update) -> ClockChange:
             now = {clock: sample.after_ns for clock, sample in samples.items()}
             wanted = update(clocks.simplified(now), now)
             _check_positive(wanted, now)
+            if wanted != TRUE:
+                deadlines.install(stopped, vdso, low)
             if _rates(wanted) != _rates(clocks):
                 _await_tick()
             page.write(wanted)
             after = page.samples()
+            deadlines.follow(stopped, clocks, wanted)
             if wanted == TRUE:
                 page.clear()
         except BaseException:
@@ -162,13 +169,8 @@ def has_true_clocks(pid: int) -> bool:
     """
     image = our_vdso().image
     low = vdso_address(pid)
-    try:
-        with Path(f"/proc/{pid}/mem").open("rb", buffering=0) as memory:
-            return os.pread(memory.fileno(), len(image), low) == image
-    except (FileNotFoundError, ProcessLookupError):
-        raise ProcessEnded(pid) from None
-    except OSError as error:
-        raise EnvironmentFailure(f"the memory of process {pid} cannot be read: {error.strerror}") from None
+    with opened_memory(pid) as memory:
+        return os.pread(memory, len(image), low) == image
 
 
 class _VdsoPage:

@@ -71,6 +71,11 @@ class StoppedProcess:
         self._since = 0.0
 
     @property
+    def threads(self) -> list[int]:
+        """The ids of the stopped threads."""
+        return list(self._threads)
+
+    @property
     def stood_still_ns(self) -> int:
         """How long the process has been standing still."""
         return round((time.monotonic() - self._since) * 1e9)

@@ -384,8 +384,21 @@ b8 e4 00 00 00          mov eax, 228
 cc                      int3
 """
 
+# Called by the harness, to make the system call that the registers describe. It stores the result at rbx.
+_SYSTEM_CALL = """
+0f 05                   syscall
+48 89 03                mov [rbx], rax
+cc                      int3
+"""
+
 _BYTES_WIDTH = 21  # of the left column
-LISTING: Final = {CLOCK_GETTIME: _CLOCK_GETTIME, ENTRIES[1]: _GETTIMEOFDAY, ENTRIES[2]: _TIME, "probe": _PROBE}
+LISTING: Final = {
+    CLOCK_GETTIME: _CLOCK_GETTIME,
+    ENTRIES[1]: _GETTIMEOFDAY,
+    ENTRIES[2]: _TIME,
+    "probe": _PROBE,
+    "system_call": _SYSTEM_CALL,
+}
 
 
 def _code(listing: str) -> bytes:

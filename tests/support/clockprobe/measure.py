@@ -1,4 +1,4 @@
-"""Measures how long waits take in a process with a skewed monotonic clock; prints the table of README.md.
+"""Measures how long waits take in a process with skewed clocks; prints the table of README.md.
 
 Run it as root from the top of the repository: ``.venv/bin/python -m tests.support.clockprobe.measure``.
 It takes half a minute.
@@ -15,6 +15,7 @@ import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
+from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,12 +25,14 @@ from tests.support.clockprobe.programs import Program, built, can_build
 
 WAIT_MS = 1000
 STEP_NS = 2 * SECOND
-CASES = {
-    "2 s behind": (-STEP_NS, None),
-    "2 s ahead": (STEP_NS, None),
-    "goes 2 s back meanwhile": (0, -STEP_NS),
-    "goes 2 s ahead meanwhile": (0, STEP_NS),
+CASES = {  # the steps before the waits, and the one during them
+    "2 s behind": ((-STEP_NS,), None),
+    "2 s ahead": ((STEP_NS,), None),
+    "true again": ((STEP_NS, -STEP_NS), None),
+    "goes 2 s back meanwhile": ((), -STEP_NS),
+    "goes 2 s ahead meanwhile": ((), STEP_NS),
 }
+WALL_FACTOR = 2  # before the waits, the wall clock steps by another amount, so that a mix-up of the two shows
 LANGUAGES = {"Go": "go", "C (glibc)": "c", "Rust": "rust"}
 STEP_AT = 0.3  # of the wait
 # Of the wait. A late step, a stall and a tick of Go's ticker together still end a wait below the 0.65 in ``words``.
@@ -48,12 +51,12 @@ class Wait(NamedTuple):
     queued: float = 0  # a goroutine has no such time
 
 
-def one_case(program, offset_ns, step_ns):
+def one_case(program, earlier_ns, step_ns):
     """Return each kind of wait, from the first measurement that kept its schedule."""
     delays = []
     for scale in SCALES:
         with ThreadPoolExecutor(1, initializer=_raise_priority) as thread:
-            waits, delay_s = thread.submit(asyncio.run, _measure(program, offset_ns, step_ns, scale)).result()
+            waits, delay_s = thread.submit(asyncio.run, _measure(program, earlier_ns, step_ns, scale)).result()
         if delay_s <= TOLERANCE * scale * WAIT_MS / 1000:
             return waits
         delays.append(f"{delay_s:.2f} s")
@@ -66,7 +69,7 @@ def _raise_priority():
         os.setpriority(os.PRIO_PROCESS, 0, -20)
 
 
-async def _measure(program, offset_ns, step_ns, scale):
+async def _measure(program, earlier_ns, step_ns, scale):
     """Return the waits with all times multiplied by ``scale``, and the longest delay (s) of the step or the machine."""
     clocks, running, wait_ms = ProcessClocks(), Program(program, "waits"), scale * WAIT_MS
 
@@ -81,8 +84,9 @@ async def _measure(program, offset_ns, step_ns, scale):
 
     try:
         assert running.line() == "ready"
-        if offset_ns:
-            assert (await clocks.step_monotonic(running.pid, scale * offset_ns)).verified
+        for by_ns, offset_ns in zip(earlier_ns, accumulate(earlier_ns), strict=True):
+            assert (await clocks.step_monotonic(running.pid, scale * by_ns)).verified
+            assert (await clocks.skew(running.pid, WALL_FACTOR * scale * offset_ns)).verified
         began = time.monotonic()
         running.send(wait_ms)
         reading = asyncio.ensure_future(asyncio.to_thread(read))
@@ -116,8 +120,8 @@ def table(folder, verbose):
         if not can_build(compiler):
             continue
         program = built(compiler, folder)
-        for case, (offset_ns, step_ns) in CASES.items():
-            for name, wait in one_case(program, offset_ns, step_ns).items():
+        for case, (earlier_ns, step_ns) in CASES.items():
+            for name, wait in one_case(program, earlier_ns, step_ns).items():
                 rows.setdefault((language, name), {})[case] = words(wait)
                 if verbose:
                     sys.stderr.write(f"{language}, {name}, {case}: {wait}\n")

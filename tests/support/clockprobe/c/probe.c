@@ -6,9 +6,12 @@
  *                               there is input; says "inside" and "left"
  *   probe returning ALT         the same, but it stays between the handler's return and the call of rt_sigreturn
  *   probe waits                 as in ../main.go; processor time and time in the run queue are of each way alone
+ *   probe until WAY             reads a wall time in ns, says "waiting", waits until then in that way, says "done"
  */
 #define _GNU_SOURCE
+#include <linux/futex.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdint.h>
@@ -229,6 +232,61 @@ static void condition(int64_t ns, int until_true)
 static void condition_once(int64_t ns) { condition(ns, 0); }
 static void condition_loop(int64_t ns) { condition(ns, 1); }
 
+/* What RocksDB's timers come to. */
+static void wall_condition_until(int64_t deadline)
+{
+    pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    pthread_cond_t cond = PTHREAD_COND_INITIALIZER;
+    struct timespec until = at_ns(deadline);
+    pthread_mutex_lock(&mutex);
+    pthread_cond_timedwait(&cond, &mutex, &until);
+}
+
+/* What Abseil's condition variable comes to, and so the timers of gRPC. */
+static void wall_futex_until(int64_t deadline)
+{
+    int word = 0, operation = FUTEX_WAIT_BITSET_PRIVATE | FUTEX_CLOCK_REALTIME;
+    struct timespec until = at_ns(deadline);
+    syscall(SYS_futex, &word, operation, 0, &until, NULL, FUTEX_BITSET_MATCH_ANY);
+}
+
+static void wall_sleep_until(int64_t deadline)
+{
+    struct timespec until = at_ns(deadline);
+    clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, &until, NULL);
+}
+
+static void wall_condition(int64_t ns) { wall_condition_until(shown(CLOCK_REALTIME) + ns); }
+
+static void wall_futex_loop(int64_t ns)
+{
+    int64_t deadline = shown(CLOCK_MONOTONIC) + ns, left;
+    while ((left = deadline - shown(CLOCK_MONOTONIC)) > 0)
+        wall_futex_until(shown(CLOCK_REALTIME) + left);
+}
+
+static void wall_semaphore(int64_t ns)
+{
+    sem_t semaphore;
+    struct timespec until = at_ns(shown(CLOCK_REALTIME) + ns);
+    sem_init(&semaphore, 0, 0);
+    sem_timedwait(&semaphore, &until);
+}
+
+static int until(const char *way)
+{
+    void (*wait)(int64_t) = *way == 'c' ? wall_condition_until : *way == 'f' ? wall_futex_until : wall_sleep_until;
+    char line[32];
+    setlinebuf(stdout);
+    puts("ready");
+    while (fgets(line, sizeof line, stdin)) {
+        puts("waiting");
+        wait(atoll(line));
+        puts("done");
+    }
+    return 0;
+}
+
 static void epoll_once(int64_t ns)
 {
     struct epoll_event event;
@@ -263,6 +321,9 @@ static struct way {
     {.name = "clock_nanosleep, absolute", .wait = absolute_sleep},
     {.name = "condition variable, absolute", .wait = condition_once},
     {.name = "condition variable, until it is time", .wait = condition_loop},
+    {.name = "condition variable, wall time", .wait = wall_condition},
+    {.name = "semaphore, wall time", .wait = wall_semaphore},
+    {.name = "futex, wall time, until it is time", .wait = wall_futex_loop},
     {.name = "epoll_wait, relative", .wait = epoll_once},
     {.name = "epoll_wait, until it is time", .wait = epoll_loop},
     {.name = "timerfd, absolute", .wait = timer_file},
@@ -323,6 +384,8 @@ int main(int count, char **arguments)
         return handler(atoi(arguments[2]));
     if (count == 2 && strcmp(arguments[1], "waits") == 0)
         return waits();
-    fprintf(stderr, "usage: probe hammer OFFSET_MS... | probe handler ALT | probe returning ALT | probe waits\n");
+    if (count == 3 && strcmp(arguments[1], "until") == 0)
+        return until(arguments[2]);
+    fprintf(stderr, "usage: probe hammer OFFSET_MS... | handler ALT | returning ALT | waits | until WAY\n");
     return 2;
 }
