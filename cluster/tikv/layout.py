@@ -13,6 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
+from quorumquake.cluster.tikv.auto_sync import AUTO_SYNC, has_mode
 from quorumquake.cluster.tikv.disk_size import with_reserve
 from quorumquake.cluster.tikv.leases import settings_for_tick
 from quorumquake.cluster.tikv.machine_share import without_machine
@@ -33,7 +34,6 @@ CONFIG: Final = f"{FOLDER}/config.toml"
 DATA: Final = f"{FOLDER}/data"
 PROGRAMS: Final[Mapping[str, str]] = {"pd": "/pd-server", "tikv": "/tikv-server"}
 MAX_REPLICAS: Final = "replication.max-replicas"  # a setting of PD
-AUTO_SYNC: Final = "dr-auto-sync"  # a replication-mode of PD, and the table of its settings
 
 _OPTION_OF_LAYER: Final = {"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"}
 _FIRST_HOST: Final = 2  # after the addresses of the network and of the host
@@ -202,6 +202,8 @@ def _pd_layer(options: DockerOptions) -> dict[str, Any]:
         layer["replication"] = {"max-replicas": options.replicas}
     if options.sites:
         layer["replication-mode"] = {"replication-mode": AUTO_SYNC, AUTO_SYNC: options.sites.settings}
+    elif options.pd_config and has_mode(None, plain_settings(options, "pd")):  # it needs placement rules
+        layer["replication-mode"] = {"replication-mode": "majority"}
     if SINGLE_CHANGES in (options.small_limits or ""):
         layer["schedule"] = {"enable-joint-consensus": False}
     return layer

@@ -73,6 +73,10 @@ class Share(NamedTuple):
         memory = machine.memory // 2 // stores // _LEAST_MEMORY * _LEAST_MEMORY
         return Share(max(FEWEST_THREADS, machine.cores // stores), max(_LEAST_MEMORY, memory))
 
+    def within(self, limit: int) -> Share:
+        """Return the share of a store whose process may have ``limit`` bytes. TiKV plans with 3/4 of them."""
+        return self._replace(memory=min(self.memory, max(_LEAST_MEMORY, limit * 3 // 4)))
+
 
 def is_pool(key: str) -> bool:
     """Return whether a setting of TiKV is a number of threads."""

@@ -56,7 +56,7 @@ _OF_TIKV: Final = {
     r"pessimistic-txn\.(?:wait-for-lock-timeout|wake-up-delay-duration)": _WAIT,
 }
 _OF_PD: Final = {
-    r"lease|replication\.max-replicas": _NUMBER,
+    r"lease|replication\.max-replicas|replication-mode\.dr-auto-sync\.(?:primary|dr)-replicas": _NUMBER,
     # In a map, TiDB Operator takes these only in quotes.
     r"replication\.strictly-match-label|(?:replication|schedule|pd-server)\.(?:enable|disable|use)-[\w-]+": _BOOLEAN,
     r"quota-backend-bytes": _PD_SIZE,

@@ -31,6 +31,7 @@ class Deployment(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
             stores their labels itself, as a TiUP topology does.
         notes: a sentence for each way in which this differs from the file.
         auto_sync: PD's table ``replication-mode.dr-auto-sync``; None unless the file turns that mode on.
+        store_memory: the bytes to which the file limits its smallest store from outside; 0 without such a limit.
     """
 
     file: str
@@ -42,6 +43,7 @@ class Deployment(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
     open_labels: list[str] | None = None
     notes: list[str] = []
     auto_sync: dict[str, Any] | None = None
+    store_memory: int = 0
 
     def __str__(self) -> str:
         """The value of ``--topology`` on a command line."""

@@ -5,9 +5,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 from collections.abc import Mapping
-from typing import Any, Final
-
-from msgspec.structs import replace
+from typing import Any
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
@@ -24,15 +22,13 @@ from quorumquake.cluster.tikv.store_labels import (
 )
 from quorumquake.cluster.tikv.store_setup import RunNeeds
 from quorumquake.cluster.tikv.topology.resize import resize
-from quorumquake.cluster.tikv.topology.sites import USUAL_SETTINGS, USUAL_SIZES, only_sites, sites_of, with_usual_sites
+from quorumquake.cluster.tikv.topology.sites import WantedSites, sites_of, wanted_sites
 from quorumquake.harness.config.deployment import Deployment, Labels, Server
 from quorumquake.harness.config.docker_options import MOST_REPLICAS, DockerOptions
 from quorumquake.harness.config.given_options import cluster_in, docker_options, read_settings, run_fields
 from quorumquake.harness.config.image_names import TAG
 from quorumquake.harness.core.disasters import disaster_among
 from quorumquake.harness.core.errors import UsageError
-
-_SHORT_WAIT: Final = {"wait-store-timeout": "10s"}  # of --short-timers
 
 
 def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
@@ -43,33 +39,21 @@ def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str
     """
     if not cluster_in({**file, **typed}).new_servers:
         return run_fields(typed, file)
-    has_sites = _needs_sites({**file, **typed})
-    if has_sites and not {**file, **typed}.get("topology"):
-        file = {**USUAL_SIZES, **file}
-    fields = run_fields({**typed, **options_of_topology(typed, file)}, file)
-    servers = _completed(fields["docker"], fields["zones"])
-    return fields | {"docker": _in_sites(servers, fields) if has_sites else servers}
+    chosen = with_topology_read({**file, **with_topology_read(typed)})
+    sites = _wanted_sites(chosen)
+    if sites and not chosen.get("topology"):
+        file = {"kv": sites.voters + 1, "replicas": sites.voters, **file}
+    fields = run_fields({**typed, **_options_of_topology(chosen, sites)}, file)
+    return fields | {"docker": _completed(fields["docker"], fields["zones"], sites)}
 
 
-def _needs_sites(chosen: Mapping[str, Any]) -> bool:
+def _wanted_sites(chosen: Mapping[str, Any]) -> WantedSites | None:
     disaster = disaster_among(chosen.get("drill"))
-    return disaster is not None and disaster.needs_sites
+    return wanted_sites(chosen, _pd_config(chosen)) if disaster and disaster.needs_sites else None
 
 
-def _in_sites(servers: DockerOptions, fields: Mapping[str, Any]) -> DockerOptions:
-    """Return the options with the two sites of DR Auto-Sync, from ``--topology`` or ``--two-sites``."""
-    topology = servers.topology
-    if bool(topology) == fields["two_sites"]:
-        raise UsageError("the loss of a site needs either --topology with DR Auto-Sync, or --two-sites")
-    if fields["zones"] or (not topology and (servers.kv, servers.replicas) != tuple(USUAL_SIZES.values())):
-        raise UsageError("DR Auto-Sync decides where the stores and replicas are: omit --zones, --kv and --replicas")
-    labels = (servers.labels or Labels({})) if topology else with_usual_sites(servers.labels)
-    settings = {
-        **((topology and topology.auto_sync) or USUAL_SETTINGS),
-        **(_SHORT_WAIT if fields["short_timers"] else {}),
-    }
-    sites = sites_of(settings, labels, topology.members if topology else [Server()] * servers.pd)
-    return dataclasses.replace(servers, labels=replace(labels, zone_key="", zones={}), sites=sites)
+def _pd_config(chosen: Mapping[str, Any]) -> dict[str, Any]:
+    return read_settings(chosen["pd-config"]) if chosen.get("pd-config") else {}
 
 
 def servers_of(typed: Mapping[str, Any], file: Mapping[str, Any]) -> DockerOptions:
@@ -98,16 +82,21 @@ def options_of_topology(typed: Mapping[str, Any], file: Mapping[str, Any]) -> di
     An option wins over the topology, but the version of a typed topology wins over that in a TOML file.
     """
     chosen = with_topology_read({**file, **with_topology_read(typed)})
+    return _options_of_topology(chosen, None)
+
+
+def _options_of_topology(chosen: Mapping[str, Any], sites: WantedSites | None) -> dict[str, Any]:
     if not chosen.get("topology"):
         return {"topology": None} if "topology" in chosen else {}
-    pd_config = read_settings(chosen["pd-config"]) if chosen.get("pd-config") else {}
-    whole = only_sites(chosen["topology"]) if _needs_sites(chosen) else chosen["topology"]
-    deployment, options = resize(whole, chosen, pd_config, Machine.this())
+    deployment, options = resize(chosen["topology"], chosen, _pd_config(chosen), Machine.this(), sites)
     return {**options, "topology": deployment}
 
 
-def _completed(options: DockerOptions, zones: str) -> DockerOptions:
-    options = _with_labels(options, zones)
+def _completed(options: DockerOptions, zones: str, sites: WantedSites | None = None) -> DockerOptions:
+    options = _with_labels(options, zones, sites)
+    if sites and options.labels:
+        members = options.topology.members if options.topology else [Server()] * options.pd
+        options = dataclasses.replace(options, sites=sites_of(sites.settings, options.labels, members))
     if options.kv_config:
         settings = functools.reduce(laid_over, store_layers(options).values(), plain_settings(options, "tikv"))
         try:
@@ -119,10 +108,10 @@ def _completed(options: DockerOptions, zones: str) -> DockerOptions:
     return options
 
 
-def _with_labels(options: DockerOptions, zones: str) -> DockerOptions:
+def _with_labels(options: DockerOptions, zones: str, sites: WantedSites | None) -> DockerOptions:
     """Return the options with the labels of the stores. Raise a UsageError if PD could not place its replicas."""
     if not options.files_of("pd"):
-        return options
+        return dataclasses.replace(options, labels=sites.assign(None, options.kv)) if sites else options
     if options.pd_config:
         read_settings(options.pd_config)  # for its messages
     pd = plain_settings(options, "pd")
@@ -132,6 +121,7 @@ def _with_labels(options: DockerOptions, zones: str) -> DockerOptions:
         if value_at(pd, MAX_REPLICAS) == replicas > options.kv:
             raise UsageError(f"max-replicas = {replicas} needs as many stores: add --kv {replicas}")  # noqa: TRY301
         labels = _labels(options, *location_keys(pd), zones.split(",") if zones else [])
+        labels = sites.assign(labels, options.kv) if sites else labels
         if labels:
             require_placement(labels, pd, min(replicas, options.kv))
     except UsageError as error:

@@ -13,9 +13,9 @@ class Described(NamedTuple):
 
     Attributes:
         sort: the sort of the file, for users.
-        tikv, pd, stores, members, open_labels: as in ``Deployment``.
+        tikv, pd, stores, members, open_labels, store_memory: as in ``Deployment``.
         version, pd_version: the tags of TiKV and PD; empty if the file names none.
-        left_out: the names of the other components.
+        left_out: the names of the other components, and of the limits that the servers do not get.
         has_tls: whether the servers use TLS.
         notes: further sentences for the user.
     """
@@ -31,3 +31,4 @@ class Described(NamedTuple):
     has_tls: bool
     open_labels: list[str] | None = None
     notes: Sequence[str] = ()
+    store_memory: int = 0

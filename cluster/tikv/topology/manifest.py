@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from quorumquake.cluster.tikv.disk_size import parse_size
 from quorumquake.cluster.tikv.settings import value_at
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.yaml_file import as_settings, of_type, part
@@ -23,6 +24,7 @@ _COMPONENTS: Final = {
     "pump": "TiDB Binlog",
     "pdms": "PD's microservices",
 }
+_LIMITS: Final = ("pd.limits.cpu", "pd.limits.memory", "tikv.limits.cpu", "tikv.limits.memory")
 _MOST_SERVERS: Final = 10_000
 # In a config that is a map, Operator has other names for these keys than the servers.
 _RENAMED: Final = {
@@ -67,6 +69,8 @@ def read_manifest(documents: list[dict[Any, Any]]) -> Described:
         for role in ("pd", "tikv")
         if isinstance(config := spec[role].get("config"), dict) and (dropped := _dropped(config, role))
     ]
+    left_out = [name for key, name in _COMPONENTS.items() if spec.get(key) and value_at(spec[key], "replicas") != 0]
+    left_out += [f"spec.{key}" for key in _LIMITS if value_at(spec, key)]
     return Described(
         f"{_KIND} manifest",
         _settings(tikv, "spec.tikv.config"),
@@ -75,12 +79,13 @@ def read_manifest(documents: list[dict[Any, Any]]) -> Described:
         members,
         version,
         pd_version,
-        left_out=[name for key, name in _COMPONENTS.items() if spec.get(key) and value_at(spec[key], "replicas") != 0],
+        left_out=left_out,
         has_tls=value_at(spec, "tlsCluster.enabled") is True,
         open_labels=[
             of_type(each, str, "each of storeLabels") for each in part(tikv, "storeLabels", list, "spec.tikv")
         ],
         notes=notes,
+        store_memory=parse_size(value_at(tikv, "limits.memory")) or 0,
     )
 
 

@@ -7,13 +7,12 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from quorumquake.cluster.tikv.auto_sync import has_mode, settings_in
 from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
-from quorumquake.cluster.tikv.layout import AUTO_SYNC
 from quorumquake.cluster.tikv.setting_types import require_types, without_quotes
-from quorumquake.cluster.tikv.settings import each_setting, laid_over, value_at
+from quorumquake.cluster.tikv.settings import each_setting, laid_over
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.manifest import read_manifest
-from quorumquake.cluster.tikv.topology.sites import UNTESTED_MODE
 from quorumquake.cluster.tikv.topology.tiup import is_tiup, read_tiup
 from quorumquake.cluster.tikv.topology.yaml_file import parse_yaml
 from quorumquake.harness.config.deployment import Deployment, Server
@@ -85,17 +84,17 @@ def _deployment(file: str, found: Described) -> Deployment:
     if found.pd_version not in ("", found.version):
         notes.append(f"{file}: PD gets the version of TiKV instead of {found.pd_version}, because a run has one tag")
     auto_sync: dict[str, Any] | None = None
-    if (mode := value_at(found.pd, "replication-mode.replication-mode")) not in (None, "majority"):
-        settings = found.pd.pop("replication-mode").get(AUTO_SYNC)
-        if str(mode).lower().replace("_", "-") == AUTO_SYNC:  # as PD reads it
-            auto_sync = dict(settings) if isinstance(settings, dict) else {}
-        notes.append(f"{UNTESTED_MODE} of {file}, unless it is a drill of a site's loss")
+    if has_mode(None, found.pd):
+        auto_sync = settings_in(None, found.pd)
+        del found.pd["replication-mode"]
     tikv, stores, of_tikv = _fitted("tikv", found.tikv, found.stores)
     pd, members, of_pd = _fitted("pd", found.pd, found.members)
     for name, fitted in (("TiKV", of_tikv), ("PD", of_pd)):
         reasons = fitted.by_reason().items()
         notes += [f"changed for {name} in {file}, because {why}: {', '.join(each)}" for why, each in reasons]
-    return Deployment(file, stores, members, found.version, tikv, pd, found.open_labels, notes, auto_sync)
+    return Deployment(
+        file, stores, members, found.version, tikv, pd, found.open_labels, notes, auto_sync, found.store_memory
+    )
 
 
 def _fitted(role: str, common: dict[str, Any], servers: list[Server]) -> tuple[dict[str, Any], list[Server], Fitted]:

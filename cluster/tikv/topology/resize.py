@@ -11,11 +11,13 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
+from quorumquake.cluster.tikv.auto_sync import voters_in
 from quorumquake.cluster.tikv.layout import MAX_REPLICAS
 from quorumquake.cluster.tikv.locations import distance, domain_of, location_of
 from quorumquake.cluster.tikv.machine_share import Machine, Share, shrunk
 from quorumquake.cluster.tikv.settings import as_lines, each_setting, laid_over, table_with, value_at
 from quorumquake.cluster.tikv.store_labels import labels_beside, location_keys
+from quorumquake.cluster.tikv.topology.sites import WantedSites
 from quorumquake.harness.config.deployment import Deployment, Server
 from quorumquake.harness.config.docker_options import MOST_MEMBERS
 from quorumquake.harness.config.image_names import TAG
@@ -31,8 +33,14 @@ class Resized(NamedTuple):
     options: dict[str, Any]
 
 
-def resize(deployment: Deployment, chosen: Mapping[str, Any], pd_config: dict[str, Any], machine: Machine) -> Resized:
-    """Fit a deployment to the ``chosen`` options, the settings of ``--pd-config``, and a machine.
+def resize(
+    deployment: Deployment,
+    chosen: Mapping[str, Any],
+    pd_config: dict[str, Any],
+    machine: Machine,
+    sites: WantedSites | None = None,
+) -> Resized:
+    """Fit a deployment to the ``chosen`` options, the settings of ``--pd-config``, a machine, and any ``sites``.
 
     Raises:
         UsageError: neither the file nor the options name a version, or the file has a wrong value.
@@ -41,11 +49,14 @@ def resize(deployment: Deployment, chosen: Mapping[str, Any], pd_config: dict[st
     deployment = _without_reserved_stores(deployment)
     if chosen.get("zones"):
         deployment = _without_locations(deployment)
-    deployment = _with_replicas(
-        deployment, chosen.get("replicas") or value_at(pd_config, MAX_REPLICAS), chosen.get("kv")
-    )
+    placement = location_keys(laid_over(deployment.pd, pd_config))
+    if sites and not sites.are_invented:
+        deployment = _in_sites(deployment, sites, placement)
+    asked = chosen.get("replicas") or (sites.voters if sites else value_at(pd_config, MAX_REPLICAS))
+    voters = sites.voters if sites else voters_in(deployment, pd_config)
+    deployment = _with_replicas(deployment, asked, voters, chosen.get("kv"))
     replicas = value_at(deployment.pd, MAX_REPLICAS)
-    deployment = _with_stores(deployment, chosen, replicas, location_keys(laid_over(deployment.pd, pd_config)))
+    deployment = _with_stores(deployment, chosen, replicas, placement)
     deployment = _with_members(deployment, chosen.get("pd"))
     deployment = _on_machine(deployment, machine)
     sizes = {"pd": len(deployment.members), "kv": len(deployment.stores), "replicas": replicas}
@@ -92,14 +103,25 @@ def _without_locations(deployment: Deployment) -> Deployment:
     return _changed(deployment, "--zones wins", "its labels and PD's settings for them are unset", **fields)
 
 
-def _with_replicas(deployment: Deployment, asked: Any, asked_stores: int | None) -> Deployment:
+def _in_sites(deployment: Deployment, sites: WantedSites, placement: tuple[list[str], str]) -> Deployment:
+    """Keep only the stores that the sites need, those of the first site first."""
+    stores = [store for own, most in sites.candidates(deployment) for store in _farthest_apart(own, most, *placement)]
+    if len(stores) == len(deployment.stores):
+        return replace(deployment, stores=stores)
+    return _with_other_stores(deployment, "each replica needs only one store", stores)
+
+
+def _with_replicas(deployment: Deployment, asked: Any, voters: int, asked_stores: int | None) -> Deployment:
+    """Set ``max-replicas``. The ``voters`` of DR Auto-Sync, if any, count instead of the file's own value."""
     own = value_at(deployment.pd, MAX_REPLICAS) or None
     possible = min(USUAL_REPLICAS, asked_stores or len(deployment.stores))
-    replicas = SERVERS["replicas"].type.read(asked or own or possible, f"{deployment.file}: max-replicas")
+    replicas = SERVERS["replicas"].type.read(asked or voters or own or possible, f"{deployment.file}: max-replicas")
     fields = {"pd": laid_over(deployment.pd, table_with(MAX_REPLICAS, replicas))}
     if replicas == (own or USUAL_REPLICAS):
         return replace(deployment, **fields)
     why = "an option wins" if asked else "each replica needs a store"
+    if replicas == voters:
+        why = f"DR Auto-Sync has {voters} voters"
     return _changed(deployment, why, f"max-replicas = {replicas} instead of {own or USUAL_REPLICAS}", **fields)
 
 
@@ -121,7 +143,12 @@ def _with_stores(
     for number in range(len(own), wanted):
         model = own[number % len(own)]
         stores.append(Server(labels_beside(model.labels, placement[0], f"kv{number + 1}")))
-    what = f"{count(wanted, 'store')} instead of {len(own):,}"
+    return _with_other_stores(deployment, why, stores)
+
+
+def _with_other_stores(deployment: Deployment, why: str, stores: list[Server]) -> Deployment:
+    own = deployment.stores
+    what = f"{count(len(stores), 'store')} instead of {len(own):,}"
     kept = {line for each in stores for line in _lines(each)}
     if lost := [line for line in dict.fromkeys(line for each in own for line in _lines(each)) if line not in kept]:
         what += f", and none with {', '.join(lost)}"
@@ -160,6 +187,9 @@ def _with_members(deployment: Deployment, asked: int | None) -> Deployment:
 
 def _on_machine(deployment: Deployment, machine: Machine) -> Deployment:
     share = Share.of(machine, len(deployment.stores))
+    why = "the stores share this machine"
+    if deployment.store_memory and (limited := share.within(deployment.store_memory)) != share:
+        share, why = limited, f"{why}, and the file limits their memory"
     tikv, changes = shrunk(deployment.tikv, share, is_whole=True)
     stores = []
     for number, store in enumerate(deployment.stores, start=1):
@@ -168,4 +198,4 @@ def _on_machine(deployment: Deployment, machine: Machine) -> Deployment:
         changes += [f"{change} in kv{number}" for change in own]
     if not changes:
         return deployment
-    return _changed(deployment, "the stores share this machine", ", ".join(changes), tikv=tikv, stores=stores)
+    return _changed(deployment, why, ", ".join(changes), tikv=tikv, stores=stores)

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from quorumquake.cluster.tikv.disk_size import parse_size
 from quorumquake.cluster.tikv.settings import each_setting, laid_over
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.yaml_file import as_settings, of_type, part
 from quorumquake.harness.config.deployment import Server
 from quorumquake.harness.core.errors import UsageError, require_names
-from quorumquake.harness.core.text import count
+from quorumquake.harness.core.text import count, printable
 
 _COMPONENTS: Final = {
     "tidb_servers": "TiDB",
@@ -45,6 +46,7 @@ _INSTANCE_KEYS: Final = {
     "tikv": (*_OF_INSTANCES, "port", "status_port", "advertise_addr", "advertise_status_addr", "offline", "numa_cores"),
     "pd": (*_OF_INSTANCES, "name", "client_port", "peer_port", "advertise_client_addr", "advertise_peer_addr"),
 }
+_PINNING: Final = ("numa_node", "numa_cores")
 _META: Final = ("tidb_version", "topology")
 
 
@@ -83,7 +85,23 @@ def read_tiup(document: dict[Any, Any]) -> Described:
     left_out = [name for section, name in _COMPONENTS.items() if document.get(section)]
     left_out += [count(offline, "offline store")] if offline else []
     has_tls = _is_on(part(document, "global", dict).get("enable_tls"))
-    return Described("TiUP topology", tikv, pd, stores, members, tags[0], tags[1], left_out, has_tls)
+    of_stores, of_members = (_limits(document, role) for role in _INSTANCE_KEYS)
+    left_out += [printable(name) for limits in (*of_stores, *of_members) for name in limits]
+    sizes = [parse_size(limits.get("resource_control.memory_limit")) for limits in of_stores]
+    found = Described("TiUP topology", tikv, pd, stores, members, tags[0], tags[1], left_out, has_tls)
+    return found._replace(store_memory=min(filter(None, sizes), default=0))
+
+
+def _limits(document: dict[Any, Any], role: str) -> list[dict[str, Any]]:
+    """Return the limits that systemd and numactl set for each server of a role, by their keys."""
+    common = part(part(document, "global", dict), "resource_control", dict, "global")
+    found = []
+    for instance in document[f"{role}_servers"]:
+        if not _is_on(instance.get("offline")):
+            own = part(instance, "resource_control", dict, f"{role}_servers")
+            limits = {f"resource_control.{name}": value for name, value in (*common.items(), *own.items()) if value}
+            found.append(limits | {name: instance[name] for name in _PINNING if instance.get(name) not in (None, "")})
+    return found
 
 
 def _instances(document: dict[Any, Any], role: str) -> list[tuple[str, str, dict[str, Any]]]:

@@ -60,7 +60,7 @@ def test_a_topology_gives_the_sites_the_rules_and_the_mode(spec_with):
     mode = settings_of(spec, "pd1", "pd")["replication-mode"]
     assert (mode["replication-mode"], mode["dr-auto-sync"]["wait-store-timeout"]) == ("dr-auto-sync", "30s")
     assert settings_of(spec, "kv4", "tikv")["server"]["labels"] == {"site": "west", "host": "w2"}
-    assert not any("does not test" in note for note in spec.docker.topology.notes)
+    assert not any("does not test" in note for note in ClusterSetup(spec.docker, RunNeeds()).notes())
 
 
 def test_a_second_site_without_a_spare_store_has_no_learner(spec_with):

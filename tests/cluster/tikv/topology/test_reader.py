@@ -159,8 +159,7 @@ tikv_servers:
 
 def test_a_mode_of_replication_that_needs_placement_rules_is_not_pretended(read):
     found = read(f"server_configs: {{pd: {{replication-mode.replication-mode: dr-auto-sync}}}}\n{SERVERS}")
-    assert found.pd == {}
-    assert found.notes[-1].startswith("warning")
+    assert (found.pd, found.auto_sync) == ({}, {})
 
 
 ALIASES = "a0: &a0 [x, x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(30))
