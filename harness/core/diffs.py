@@ -21,6 +21,11 @@ _QUOTED: Final = r'"(?:[^"\\]|\\.)*"'
 _MOVE: Final = re.compile(r"(rename|copy) (from|to) (.+)")
 _GIT_HEADER: Final = re.compile(r"(old|new|deleted|similarity|dissimilarity|index|rename|copy) |Binary files ")
 _BINARY: Final = re.compile(r"Binary files (.+) and (.+) differ")
+_MAIL: Final = re.compile(r"^(?=Subject: )", re.MULTILINE)
+_COVER_LETTER: Final = re.compile(r"Subject: \[[^\]\n]* 0+/\d+\]")
+# What precedes the change in a mail: the summary of the files, or without one, the last sentence of the message.
+_SUMMARY: Final = re.compile(r"^ \d+ files? changed.*\n(?: [a-z].*\n)*\r?\n(?=diff --git )", re.MULTILINE)
+_SENTENCE: Final = re.compile(r"^\w\S* .*\n\r?\n(?=diff --git )", re.MULTILINE)
 _ADVICE: Final = "write it with `git diff BASE...HEAD`"
 
 
@@ -91,11 +96,22 @@ def parse_diff(text: str, name: str) -> Diff:
     """Parse the text of a diff; ``name`` appears in messages. Raises UsageError."""
     if not text.strip():
         raise UsageError(f"the diff {name} is empty: {_ADVICE}")
-    files = _Parser(text, name).files()
+    files = _Parser(_without_messages(text), name).files()
     if not files:
         hint = "write it with --no-color" if "\x1b[" in text else _ADVICE
         raise UsageError(f"{name} is no unified diff: {hint}")
     return Diff(name, files)
+
+
+def _without_messages(text: str) -> str:
+    """Empty the lines of the messages in the output of ``git format-patch``, because a message may quote a diff."""
+    before, *mails = _MAIL.split(text)
+    parts = [before]
+    for mail in mails:
+        ends = [found.end() for found in [*_SUMMARY.finditer(mail)] or _SENTENCE.finditer(mail)]
+        start = len(mail) if _COVER_LETTER.match(mail) else max(ends, default=0)
+        parts += ["\n" * mail.count("\n", 0, start), mail[start:]]
+    return "".join(parts)
 
 
 @dataclass

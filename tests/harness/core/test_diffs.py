@@ -124,3 +124,19 @@ def test_a_damaged_diff_is_refused(text, words):
 def test_a_missing_file_is_refused(tmp_path):
     with pytest.raises(UsageError, match=r"no\.diff"):
         read_diff(tmp_path / "no.diff")
+
+
+QUOTING = f"Change\n\nI first tried this:\n\n{ONE}\nIt is not part of this commit."
+
+
+@pytest.mark.parametrize("path", ["a.rs", "other.rs"])
+@pytest.mark.parametrize("form", ["--stat", "--no-stat", "--cover-letter"])
+def test_a_diff_that_a_message_quotes_is_no_change(tmp_path, path, form):
+    git(tmp_path, "init", "-q")
+    commit(tmp_path, {path: "old\n"})
+    commit(tmp_path, {path: "new\n", "logo.png": "\0", "z.rs": "z\n"}, QUOTING)
+    commit(tmp_path, {"second.rs": "2\n"}, QUOTING)
+    mails = git(tmp_path, "format-patch", "--stdout", form, "-2").replace("*** BLURB HERE ***", QUOTING)
+    expected = {file.path: file for file in parse_diff(git(tmp_path, "diff", "HEAD~2"), "d").files}
+    for text in (mails, mails.replace("\n", "\r\n")):
+        assert {file.path: file for file in parse_diff(text, "d").files} == expected
