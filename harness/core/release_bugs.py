@@ -48,7 +48,7 @@ class BugList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     Attributes:
         sources: what was read, as a phrase.
-        commits: for each release that the list covers, the beginning of its commit's hash.
+        commits: for each release that the list covers, the beginning of its commit's hash; empty if we do not know it.
     """
 
     dated: dt.date

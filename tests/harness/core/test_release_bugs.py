@@ -52,6 +52,7 @@ def test_only_a_release_certainly_has_a_bug(build, expected):
     [
         ("8.5.2", 18434, MAY_HAVE),  # its first release is unknown
         ("8.5.0", 17916, LACKS),
+        ("7.5.8", 18671, LACKS),
         ("8.1.2", 18117, HAS),  # its line never got the fix
         ("9.0.0-beta.2", 16809, LACKS),
         ("8.3.0", 18117, MAY_HAVE),  # the list does not cover that line
@@ -77,13 +78,19 @@ def test_open_findings(version, finding, expected):
     assert standing(Build("TiKV", version), shipped_findings()[finding].title) is expected
 
 
+def test_the_bugs_of_ingests_have_a_fix_in_the_line_of_7_5():
+    mended = only_in([Build("TiKV", "7.5.7")], [Build("TiKV", "7.5.8", (OTHER,), "v7.5.8", is_published=True)])
+    assert {bug.link.rpartition("/")[2]: bug.fixed_in for bug in mended} == {"18671": "v7.5.8", "19891": "v7.5.8"}
+    assert not Build("TiKV", "7.5.8", (OTHER,)).is_release  # the list lacks its commit
+
+
 def test_an_upgrade_can_mend_one_bug_and_bring_another():
     old, new = [Build("TiKV", "8.5.1")], [Build("TiKV", "8.5.4")]
     mended, brought = ({bug.link.rpartition("/")[2] for bug in only_in(*pair)} for pair in ((old, new), (new, old)))
     assert ("18117" in mended, "19891" in brought, "17992" in mended | brought) == (True, True, False)
 
 
-@pytest.mark.parametrize(("version", "newest"), [("7.5.0", "v7.5.7"), ("8.5.4", "v8.5.8"), ("nightly", "v8.5.8")])
+@pytest.mark.parametrize(("version", "newest"), [("7.5.0", "v7.5.8"), ("8.5.4", "v8.5.8"), ("nightly", "v8.5.8")])
 def test_the_newest_patch_is_that_of_the_line(version, newest):
     assert newest_patch(Build("TiKV", version)) == newest
 
