@@ -7,6 +7,8 @@ import re
 import tomllib
 from typing import Any, Final, NamedTuple
 
+from quorumquake.harness.core.sizes import parse_size
+
 _GB: Final = 1 << 30
 _ROOM: Final = 8 * _GB  # for data; also PD's default quota. Images are sparse, so unused room costs nothing.
 _SMALLEST: Final = _GB // 4
@@ -14,7 +16,6 @@ _DEFAULT_RESERVE: Final = 5 * _GB  # TiKV's
 _OUR_RESERVE: Final = b'reserve-space = "256MB"'
 _NO_RESERVE: Final = re.compile(rb'^reserve-space = "0MB"', re.MULTILINE)
 _AMPLE: Final = 8 * _GB  # with more free space, PD does not look at its share while a store has few regions
-_SIZE: Final = re.compile(r"\+?((?:\d{1,30}(?:\.\d*)?|\.\d+)(?:E[-+]?\d\d?)?) *(?:([KMGTP])I?)?B?")
 
 
 class DiskSize(NamedTuple):
@@ -61,9 +62,3 @@ def _bytes_at(settings: Any, *path: str) -> int | None:
     for name in path:
         settings = settings.get(name) if isinstance(settings, dict) else None
     return parse_size(settings)
-
-
-def parse_size(size: object) -> int | None:
-    """Read a size as TiKV and PD do: ``GB`` and ``GiB`` are both 2 to the 30th. None if it is no size."""
-    found = _SIZE.fullmatch(str(size).strip().upper())
-    return found and int(float(found[1]) * 1024 ** " KMGTP".index(found[2] or " "))

@@ -10,9 +10,9 @@ import os
 import re
 from typing import Any, Final, NamedTuple
 
-from quorumquake.cluster.tikv.disk_size import parse_size
 from quorumquake.cluster.tikv.settings import Table, each_setting, laid_over, table_with, value_at
 from quorumquake.harness.config.toml_file import toml_value
+from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.slot import current_slot
 

@@ -19,8 +19,9 @@ import httpx
 import msgspec
 
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.cluster.tikv.disk_size import is_low_space, parse_size
+from quorumquake.cluster.tikv.disk_size import is_low_space
 from quorumquake.cluster.tikv.locations import Location, distance, location_of
+from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.system.aio import until
 

@@ -7,10 +7,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from quorumquake.cluster.tikv.disk_size import parse_size, room_for
+from quorumquake.cluster.tikv.disk_size import room_for
 from quorumquake.cluster.tikv.settings import Table, value_at
 from quorumquake.harness.config.preload import MOST_REGIONS, Preload
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.system.memory import GB, amount
 
 PER_REPLICA: Final = 200_000  # bytes of memory; each of 500 took about 160 KB on 8.5.8
@@ -25,7 +26,7 @@ def with_regions(preload: Preload, settings: Sequence[Table]) -> Preload:
     if needed > MOST_REGIONS:
         raise UsageError(
             f"--preload {preload.text()} would make {needed:,} regions, because these stores split at "
-            f"{amount(split_size)}: choose at most {amount(MOST_REGIONS * split_size)}"
+            f"{amount(split_size)}: choose at most {Preload(MOST_REGIONS * split_size).text()}"
         )
     return preload._replace(regions=max(preload.regions, needed))
 

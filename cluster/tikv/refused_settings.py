@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from quorumquake.cluster.tikv.disk_size import parse_size
 from quorumquake.cluster.tikv.machine_share import PARTITIONED
 from quorumquake.cluster.tikv.releases import IN_MEMORY_REFUSES_TTL_SINCE, TITAN_REFUSES_TTL_SINCE, is_older
 from quorumquake.cluster.tikv.settings import Table, value_at
+from quorumquake.harness.core.sizes import parse_size
 
 _TITAN: Final = "rocksdb.titan.enabled"
 _IN_MEMORY: Final = "in-memory-engine.enable"

@@ -6,11 +6,11 @@ import re
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from quorumquake.cluster.tikv.disk_size import parse_size
 from quorumquake.cluster.tikv.machine_share import is_pool, is_size
 from quorumquake.cluster.tikv.settings import Table, each_setting, laid_over, table_with
 from quorumquake.harness.config.toml_file import toml_value
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.text import printable
 
 

@@ -16,6 +16,7 @@ from quorumquake.harness.config.cluster_choice import CLUSTER_FORMS, checked_clu
 from quorumquake.harness.config.database_url import DATABASE_URLS, take_password
 from quorumquake.harness.core.disasters import PreludeStep
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import PLACEHOLDER
 
@@ -56,10 +57,9 @@ class OptionType(NamedTuple):
             raise UsageError(f"{name} must be {self.expected}{quoted}") from None
 
 
-def whole_number(low: int, high: int | None = None) -> OptionType:
+def whole_number(low: int, high: int = LARGEST) -> OptionType:
     """Return the type of an option that accepts a whole number from ``low`` to ``high``."""
-    limits = f"of at least {low}" if high is None else f"from {low} to {high}"
-    return OptionType("N", f"a whole number {limits}", lambda value: _within(int(str(value)), low, high or LARGEST))
+    return OptionType("N", f"a whole number from {low} to {high}", lambda value: _within(int(str(value)), low, high))
 
 
 def number(metavar: str, low: int, high: int) -> OptionType:
@@ -192,12 +192,12 @@ def _columns(value: Any) -> dict[str, str]:
     return value if isinstance(value, dict) else _pairs(re.split(r",(?=[^,=]+=)", value))
 
 
-_SECONDS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
+_SECONDS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0, None: 1.0}
 _LONGEST_S: Final = 30 * 86_400
 
 
 def _seconds(value: Any) -> float:
-    match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h)?", str(value).strip())
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)?", str(value).strip())
     seconds = float(match[1]) * _SECONDS[match[2]] if match else 0.0
     if not 0 < seconds <= _LONGEST_S:
         raise ValueError
@@ -209,13 +209,11 @@ _LEAST_MEMORY: Final = 64 << 20  # the program itself needs this much
 
 def _moment(value: Any) -> int:
     """Convert a time such as ``12.5s`` to nanoseconds. Unlike a duration it may be 0."""
-    return 0 if re.fullmatch(r"0(\.0+)?\s*(ms|s|m|h)?", str(value).strip()) else round(_seconds(value) * SECOND)
+    return 0 if re.fullmatch(r"0(\.0+)?\s*(ms|s|m|h|d)?", str(value).strip()) else round(_seconds(value) * SECOND)
 
 
 def _bytes(value: Any) -> int:
-    match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*([kmgt]?)i?b?", str(value).strip().lower())
-    size = int(float(match[1]) * 1024 ** " kmgt".index(match[2] or " ")) if match else 0
-    if size < _LEAST_MEMORY:
+    if (size := parse_size(value) or 0) < _LEAST_MEMORY:
         raise ValueError
     return size
 
@@ -227,8 +225,7 @@ def _value_size(value: Any) -> str:
     """Convert a size such as ``40KB`` to its bytes, as text. ``mixed``, ``none`` and an empty text stay as they are."""
     if value in (MIXED, NONE, ""):
         return value
-    match = re.fullmatch(r"(\d+)\s*([km]?)b?", str(value).strip().lower())
-    return str(_within(int(match[1]) * 1024 ** " km".index(match[2] or " ") if match else 0, 1, _LONGEST_VALUE))
+    return str(_within(parse_size(value) or 0, 1, _LONGEST_VALUE))
 
 
 _MOST_SEEDS: Final = 100_000
@@ -236,12 +233,12 @@ _MOST_SEEDS: Final = 100_000
 
 def _seeds(value: Any) -> tuple[int, ...]:
     if not isinstance(value, str):
-        return tuple(int(seed) for seed in value)
+        return tuple(_within(int(seed), 0, LARGEST) for seed in value)
     seeds: dict[int, None] = {}
     for part in value.split(","):
         match = re.fullmatch(r"(\d+)(?:-(\d+))?", part.strip())
         first, last = (int(match[1]), int(match[2] or match[1])) if match else (1, 0)
-        if not first <= last < first + _MOST_SEEDS:
+        if not first <= last < first + _MOST_SEEDS or last > LARGEST:
             raise ValueError
         seeds |= dict.fromkeys(range(first, last + 1))
     return tuple(seeds)
@@ -279,11 +276,13 @@ COMMAND: Final = OptionType("COMMAND", "a program with its arguments, quoted as 
 NAMES: Final = OptionType("a,b", "names separated by commas, or none", _names)
 PAIRS: Final = OptionType("NAME=VALUE", "NAME=VALUE", _pairs)
 COLUMNS: Final = OptionType("start=NAME,...", "names such as start=Begin,end=Finish", _columns)
-DURATION: Final = OptionType("TIME", "a time such as 60, 90s, 2m or 1h (at most 30 days)", _seconds)
-MOMENT: Final = OptionType("TIME", "a time such as 0, 12.5s or 2m", _moment)
-SEEDS: Final = OptionType("1-20", "seeds such as 1-20 or 3,7,10-12", _seeds)
+DURATION: Final = OptionType("TIME", "a time such as 60, 90s, 2m or 1h (above 0, and at most 30d)", _seconds)
+MOMENT: Final = OptionType("TIME", "a time such as 0, 12.5s or 2m (at most 30d)", _moment)
+SEEDS: Final = OptionType(
+    "1-20", f"seeds up to {LARGEST}, at most {_MOST_SEEDS} in a range, such as 1-20 or 3,7,10-12", _seeds
+)
 MEMORY: Final = OptionType("SIZE", "an amount of memory such as 500M or 2G (at least 64M)", _bytes)
-VALUE_SIZE: Final = OptionType("SIZE|mixed", "a size such as 256 or 40KB (at most 1MB), or mixed", _value_size)
+VALUE_SIZE: Final = OptionType("SIZE|mixed", "a size such as 256 or 40KB (from 1 to 1MB), or mixed", _value_size)
 SUBNET: Final = OptionType(
     "CIDR", "an IPv4 network such as 198.18.0.0/24", lambda value: str(ipaddress.IPv4Network(value))
 )
@@ -291,10 +290,14 @@ DATABASE: Final = OptionType("URL", DATABASE_URLS, take_password, is_secret=True
 READER: Final = OptionType("URL", DATABASE_URLS, lambda url: url and take_password(url), is_secret=True)
 CLUSTER: Final = OptionType("sim|docker[:NAME]|URL", CLUSTER_FORMS, checked_cluster, is_secret=True)
 ZONES: Final = OptionType(
-    "a,b,c", f"2 to {_MOST_ZONES} names of small letters and digits, as in edge,east,west", _zones
+    "a,b,c",
+    f"2 to {_MOST_ZONES} names, each of up to 20 small letters and digits, with a letter first, as in edge,east,west",
+    _zones,
 )
 ROUND_TRIPS: Final = OptionType(
-    "60ms,a-b=10ms", f"times of at most {_LONGEST_ROUND_TRIP_MS}ms, such as 60ms or 60ms,east-west=10ms", _round_trips
+    "60ms,a-b=10ms",
+    f"times in whole milliseconds of at most {_LONGEST_ROUND_TRIP_MS}ms, such as 60ms or 60ms,east-west=10ms",
+    _round_trips,
 )
 AUTO_JOBS: Final = 0  # as many as fit
 MOST_JOBS: Final = 256

@@ -6,11 +6,11 @@ import re
 from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.config.option_types import OptionType
+from quorumquake.harness.core.sizes import parse_size
 
 MOST_REGIONS: Final = 20_000
-_MB: Final = 10**6
-_MOST_MB: Final = 10**6
-_SIZE: Final = re.compile(r"(\d{1,9}(?:\.\d{1,9})?) ?([mgt])b?")
+_MB: Final = 1 << 20
+_MOST_MB: Final = 1 << 20
 _REGIONS: Final = re.compile(r"(\d{1,9})[- ]regions?")
 
 
@@ -25,9 +25,9 @@ class Preload(NamedTuple):
         """Read a text such as ``2G,2000-regions``. Raises ValueError."""
         given: dict[str, int] = {}
         for word in text.lower().split(",") if text else ():
-            if size := _SIZE.fullmatch(word.strip()):
+            if size := parse_size(word):
                 name, unit, most = "size", _MB, _MOST_MB
-                number = round(float(size[1]) * 1000 ** "mgt".index(size[2]))
+                number = round(size / _MB)
             elif regions := _REGIONS.fullmatch(word.strip()):
                 name, unit, most = "regions", 1, MOST_REGIONS
                 number = int(regions[1])
@@ -41,7 +41,7 @@ class Preload(NamedTuple):
     def text(self) -> str:
         """Return the value of the option that asks for this."""
         megabytes = self.size // _MB
-        size = f"{megabytes}M" if megabytes % 1000 else f"{megabytes // 1000}G"
+        size = f"{megabytes}M" if megabytes % 1024 else f"{megabytes // 1024}G"
         return ",".join(
             word for word, number in ((size, self.size), (f"{self.regions}-regions", self.regions)) if number
         )
@@ -53,6 +53,6 @@ def _convert(value: Any) -> str:
 
 PRELOAD: Final = OptionType(
     "SIZE,N-regions",
-    f"a size from 1M to 1T, a number of regions up to {MOST_REGIONS}, or both, as in 2G,2000-regions",
+    f"a size from 1M to 1T, a number of regions from 1 to {MOST_REGIONS}, or both, as in 2G,2000-regions",
     _convert,
 )

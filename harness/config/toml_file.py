@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import math
 import re
 import tomllib
 from collections.abc import Callable, Mapping
@@ -23,6 +24,7 @@ from quorumquake.harness.core.input_limits import (
 )
 
 _UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+_BEYOND_INTEGERS: Final = 2**63  # TOML's integers have 64 bits
 
 # Possessive groups need no memory for each repetition. Up to Python 3.11.4 they keep the text that their last, failed
 # repetition has consumed, unless the last alternative is one that consumes nothing.
@@ -138,7 +140,9 @@ def toml_value(value: Any) -> str:
         return f"[{', '.join(map(toml_value, value))}]"
     if isinstance(value, str):
         return toml_string(value)
-    if isinstance(value, float) and value.is_integer():
+    if isinstance(value, float) and not math.isfinite(value):
+        return str(value)  # inf, -inf or nan, which JSON lacks
+    if isinstance(value, float) and value.is_integer() and abs(value) < _BEYOND_INTEGERS:
         value = int(value)
     return msgspec.json.encode(value).decode()
 

@@ -82,7 +82,7 @@ def meaning(option: click.Option) -> str:
     """Return what an option does, which values it takes, and its default."""
     name, metavar = option.opts[0].removeprefix("--"), option.metavar or ""
     is_of_run = name in IN_FILE and option in cli.commands["run"].params  # other commands may have other bounds
-    bounds = re.search(r"number (from \d+ to \d+)$", IN_FILE[name].type.expected) if is_of_run else None
+    bounds = re.search(r"number (from \d+ to \d{1,15})$", IN_FILE[name].type.expected) if is_of_run else None
     values = f"One of {code(metavar.split('|'))}" if re.fullmatch(r"[a-z-]+(\|[a-z-]+)+", metavar) else ""
     values = values or (bounds[1].capitalize() if bounds else "")
     stated = re.search(r"\[default: (.*)\]", option.help or "")

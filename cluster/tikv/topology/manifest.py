@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorumquake.cluster.tikv.disk_size import parse_size
 from quorumquake.cluster.tikv.settings import value_at
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.yaml_file import as_settings, of_type, part
@@ -12,6 +11,7 @@ from quorumquake.harness.config.deployment import Server
 from quorumquake.harness.config.image_names import split_image
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.text import listed, printable
 
 _KIND: Final = "TidbCluster"

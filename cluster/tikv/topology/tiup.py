@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorumquake.cluster.tikv.disk_size import parse_size
 from quorumquake.cluster.tikv.settings import each_setting, laid_over
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.yaml_file import as_settings, of_type, part
 from quorumquake.harness.config.deployment import Server
 from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.text import count, printable
 
 _COMPONENTS: Final = {

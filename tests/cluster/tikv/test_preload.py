@@ -32,9 +32,9 @@ def planned(preload, workload="bank", **options):
     ("given", "stored", "preload"),
     [
         ("2000-regions", "2000-regions", Preload(0, 2000)),
-        ("500-regions, 0.3gb", "300M,500-regions", Preload(300 * 10**6, 500)),
-        ("2G", "2G", Preload(2 * 10**9, 20)),  # no region is so large that TiKV would split it
-        ("2G,3-regions", "2G,3-regions", Preload(2 * 10**9, 20)),
+        ("500-regions, 0.3gb", "307M,500-regions", Preload(307 << 20, 500)),
+        ("2GiB", "2G", Preload(2 << 30, 22)),  # no region is so large that TiKV would split it
+        ("2G,3-regions", "2G,3-regions", Preload(2 << 30, 22)),
     ],
 )
 def test_a_run_stores_its_preload_and_plans_enough_regions(given, stored, preload):

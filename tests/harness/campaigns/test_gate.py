@@ -327,7 +327,7 @@ def test_the_plugin(tmp_path):
     assert "the operations of the first anomaly:" in done.stdout
     assert 'transfer {"id":' in done.stdout
     assert "name a workload" in done.stdout
-    assert "seeds must be seeds such as 1-20 or 3,7,10-12, not '1-'" in done.stdout
+    assert "such as 1-20 or 3,7,10-12, not '1-'" in done.stdout
     assert "seeds is empty" in done.stdout
     assert "unknown option 'nemeses'; did you mean 'nemesis'?" in done.stdout
     assert "the marker takes one workload" in done.stdout

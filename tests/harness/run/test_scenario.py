@@ -123,7 +123,7 @@ def test_a_schedule_written_by_hand_needs_only_what_matters(tmp_path, capsys):
         ('workload = "append"', "", 'the workload is missing, such as `workload = "bank"`'),
         ('workload = "append"', 'workload = "apend"', "unknown workload 'apend'; did you mean 'append'?"),
         ("seed = 4", "sede = 4", "unknown key 'sede'; did you mean 'seed'?"),
-        ("seed = 4", 'seed = "x"', "seed must be a whole number of at least 0, not 'x'"),
+        ("seed = 4", 'seed = "x"', "seed must be a whole number from 0 to 9007199254740991, not 'x'"),
         ("seed = 4", 'nemesis = "kill"', "unknown key 'nemesis'"),
         (
             "seed = 4",

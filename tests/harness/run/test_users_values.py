@@ -7,11 +7,11 @@ import pytest
 import yaml
 
 from quorumquake.cluster.facilities import notes_of
-from quorumquake.cluster.tikv.disk_size import parse_size
 from quorumquake.cluster.tikv.leases import milliseconds
 from quorumquake.cluster.tikv.machine_share import Machine
 from quorumquake.cluster.tikv.settings import each_setting
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 
