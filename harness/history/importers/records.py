@@ -112,6 +112,14 @@ def is_transaction(value: Any) -> bool:
     return type(value) is list and all(type(each) is list and each[1:] and type(each[0]) is str for each in value)
 
 
+def complete_reads(f: str | None, entry_type: str, value: Any) -> None:
+    """Append nil to each read of a transaction that has no result yet. Elle accepts ``[:r 7]`` for ``[:r 7 nil]``."""
+    if entry_type != OK and f not in _ECHOED and is_transaction(value):
+        for step in value:
+            if len(step) == 2 and step[0] in ("r", READ):
+                step.append(None)
+
+
 def is_plain_name(f: str) -> bool:
     """Whether the checkers can take this name of a client's operation as it is, without a translation."""
     word = words.operation_of(f)
@@ -191,6 +199,8 @@ class Plain:
             self.foreign |= op.f is None or op.type != INFO
             self.complete(op)
         block.type[block.process < 0] = INFO_CODE
+        for op in ops:
+            complete_reads(op.f, op.type, op.value)
         self.screen([op for op in ops if op.process != NEMESIS] if nemesis else ops, asked)
         return block
 
@@ -283,6 +293,7 @@ class Plain:
         """Parse the text of one record into the operation at position ``index``."""
         op = self.entry(self.syntax.record(text))
         self.complete(op)
+        complete_reads(op.f, op.type, op.value)
         ext = op.ext if op.index in (UNSET, index) else {**(op.ext or {}), "index": op.index}
         return Op(index, max(op.time, 0), op.process, op.type, op.f, op.value, op.error, op.node, ext)
 

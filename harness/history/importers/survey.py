@@ -17,7 +17,14 @@ from quorumquake.harness.history.format import FIELDS
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.fields import FieldRoles, Fields, moment_of
 from quorumquake.harness.history.importers.names import AGAINST_INVALID, SKIP, Given
-from quorumquake.harness.history.importers.records import UNSET, as_map, error_of, is_ours, is_transaction
+from quorumquake.harness.history.importers.records import (
+    UNSET,
+    as_map,
+    complete_reads,
+    error_of,
+    is_ours,
+    is_transaction,
+)
 from quorumquake.harness.history.importers.translation import Doubt, Doubts
 from quorumquake.harness.history.source import Source
 
@@ -115,6 +122,7 @@ class FirstPass:
             raise ValueError("it has no f: name its field with --columns operation=NAME")  # noqa: TRY004 (as above)
         process = self._process(record, layout, f, entry_type)
         word = None if self.is_literal or process == NEMESIS else self.given.operation(f)
+        complete_reads(word or f, entry_type, value)
         has_steps = word != SKIP and not self.is_literal and value and is_transaction(value) and len(value[0]) == 3
         if has_steps:  # Elle does not look at f
             f = word if word and f in words.UNCHECKED else f

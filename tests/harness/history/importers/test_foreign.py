@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+import quorumquake as qq
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.history.columns import NEMESIS_CODE
@@ -365,3 +366,17 @@ def test_keywords_in_another_encoding_are_an_error():
     refuses(
         "{:type :invoke, :f :read, :value {:Zoë 5}, :process 0}\n".encode("latin-1"), "line 1", "save the file as UTF-8"
     )
+
+
+@pytest.mark.parametrize("process", [":process", ":client"])  # the second needs a translation
+@pytest.mark.parametrize(("read", "valid"), [("[1]", True), ("[2]", False)])
+def test_a_read_that_is_invoked_without_nil_is_one_with_nil(tmp_path, process, read, valid):
+    (file := tmp_path / "history.edn").write_text(
+        f"{{{process} 0, :type :invoke, :f :txn, :value [[:r 7] [:append 7 1]]}}\n"
+        f"{{{process} 0, :type :ok, :f :txn, :value [[:r 7 nil] [:append 7 1]]}}\n"
+        f"{{{process} 1, :type :invoke, :f :txn, :value [[:r 7]]}}\n"
+        f"{{{process} 1, :type :ok, :f :txn, :value [[:r 7 {read}]]}}\n"
+        f"{{{process} 1, :type :invoke, :f :txn, :value [[:r 7]]}}\n"
+        f"{{{process} 1, :type :fail, :f :txn, :value [[:r 7]]}}\n"
+    )
+    assert qq.check_history(file).valid is valid
