@@ -137,7 +137,6 @@ nav:
       - reference/reach.md
       - reference/performance.md
       - compatibility.md
-      - upgrading.md
   - Python: # the hook adds a page for each row of "All names"
       - reference/python.md
   - Explanation:

@@ -14,7 +14,7 @@ import msgspec
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_table import Option
-from quorumquake.harness.config.options import RUN, RUNNING_CODE
+from quorumquake.harness.config.options import RUN, RUNNING_CODE, SERVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.run_folder import (
     FUZZ_RESULT,
@@ -31,6 +31,7 @@ ROUNDS: Final = "rounds"
 RUNS_IN_MEMORY: Final = "simulated"
 PROGRAMS: Final = "programs"
 _MAY_CHANGE: Final = ("known", "only-new", "subnet", "debug-info")  # with --resume; the trials stay comparable
+_UNNAMED_RELEASE: Final = "v8.5.4"  # of a stored tally that names none: the default up to version 0.6
 
 Count = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -105,6 +106,12 @@ def write_tally(folder: Path, tally: Tally) -> None:
     RunFolder.write_json(folder / TALLY, tally)
 
 
+def with_release(given: Mapping[str, Any], release: str = SERVERS["version"].default) -> dict[str, Any]:
+    """Return the options of a search with the release of its new servers, so that a later default cannot change it."""
+    has_servers = cluster_in({"cluster": NEW_IN_DOCKER, **given}).new_servers
+    return {"version": release, **given} if has_servers else dict(given)
+
+
 def continued(
     folder: Path, type_: type[T], fixed: Mapping[str, Option], typed: Mapping[str, Any], workload: str | None = None
 ) -> T:
@@ -116,6 +123,8 @@ def continued(
         UsageError: the tally is missing or damaged, or the command line contradicts it.
     """
     tally = read_tally(folder, type_)
+    if "version" in fixed:
+        tally.given = with_release(tally.given, _UNNAMED_RELEASE)
     changed = {name: typed[name] for name in _MAY_CHANGE if name in typed}
     tally.given = read_options(tally.given | changed, fixed, f"{folder / TALLY}: ")
     for name, placeholder in RUNNING_CODE.items():

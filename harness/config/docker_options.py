@@ -46,9 +46,8 @@ class DockerOptions:
     )
     pd_image: str = docker_option("pingcap/pd", image_name("pd-image"), "Image of PD, without a tag.")
     kv_image: str = docker_option("pingcap/tikv", image_name("kv-image"), "Image of TiKV, without a tag.")
-    # The default stays, because existing gates rely on it.
     version: str = docker_option(
-        "v8.5.4", image_tag("version"), "Release in Docker: the tag of the images of PD and TiKV."
+        "v8.5.8", image_tag("version"), "Release in Docker: the tag of the images of PD and TiKV."
     )
     subnet: str = docker_option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.")
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")

@@ -73,4 +73,4 @@ def image_name(option: str) -> OptionType:
 
 def image_tag(option: str, *, may_be_empty: bool = False) -> OptionType:
     """Return the type of the option with this name, which takes the tag of images."""
-    return OptionType("TAG", "the tag of an image, such as v8.5.4", partial(_tag, option, may_be_empty))
+    return OptionType("TAG", "the tag of an image, such as v8.5.8", partial(_tag, option, may_be_empty))

@@ -53,3 +53,10 @@ def test_a_tally_keeps_its_fields_and_each_finding_its_command(tmp_path):
     repeats = {each.name: each.repeat for each in summarise_search(Path("old"), tally, ExitCode.ANOMALY).findings}
     assert repeats["stalled-replica"] == "quorumquake run --scenario old/20270102T060410Z-round5/scenario.toml"
     assert repeats["stuck-call"].startswith("quorumquake fuzz old/20270102T060729Z-round6/finding-1/program.json --")
+
+
+def test_a_search_that_named_no_release_stays_on_the_default_of_its_time(tmp_path):
+    stored = json.loads(TALLIES["fb8234cf"])
+    del stored["given"]["version"]
+    (tmp_path / TALLY).write_text(json.dumps(stored))
+    assert resumed(tmp_path).given["version"] == "v8.5.4"

@@ -17,7 +17,7 @@ from quorumquake.harness.campaigns.fuzz.program_file import program_notes, read_
 from quorumquake.harness.campaigns.fuzz.request_session import RequestSession
 from quorumquake.harness.campaigns.fuzz.session import FuzzSession
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
-from quorumquake.harness.campaigns.tally import PROGRAMS, continued, followed, kind_of_search, reserved
+from quorumquake.harness.campaigns.tally import PROGRAMS, continued, followed, kind_of_search, reserved, with_release
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.command_options import FIXED_IN_FUZZ, FUZZ, FuzzOptions
@@ -84,7 +84,7 @@ def run_fuzz(
             tally = _continued(folder, file, typed)
             typed = {**typed, **tally.given, "seed": tally.seed}
         program = read_program(file) if file else None
-        typed = _with_kind(typed, program)
+        typed = with_release(_with_kind(typed, program))
         spec, options = _checked(typed)
         for note in program_notes(program) if program else ():
             say(f"{file}: {note}")

@@ -36,7 +36,7 @@ from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.survey import EngineSurvey, survey_engine
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
-from quorumquake.harness.campaigns.tally import continued, followed, new_folder, reserved, write_tally
+from quorumquake.harness.campaigns.tally import continued, followed, new_folder, reserved, with_release, write_tally
 from quorumquake.harness.campaigns.workers import Worker, workers
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS, ExploreOptions
@@ -136,7 +136,7 @@ def _tally_of(folder: Path | None, workload: str | None, typed: Mapping[str, Any
     """Return the tally of the search that goes on in this folder, or that of a new search if there is no folder."""
     if folder is None:
         given = {name: value for name, value in typed.items() if name in FIXED_IN_ROUNDS}
-        return RoundsTally(typed.get("seed", secrets.randbits(32)), workload, given)
+        return RoundsTally(typed.get("seed", secrets.randbits(32)), workload, with_release(given))
     tally = continued(folder, RoundsTally, FIXED_IN_ROUNDS, typed, workload)
     for each in tally.rounds:
         sort_of(each.recipe)  # refuses the search of a newer version now, and not after its last round

@@ -15,7 +15,7 @@ def optional_faults(folder):
 
 def raw_keys():
     spec = qq.make_spec("raw", cluster="docker", client="client-go", nemesis="kill", api_version=2, vary_settings=True)
-    assert (spec.uses_raw, spec.releases, spec.rate, spec.concurrency) == (True, ("v8.5.4",), 75, 10)
+    assert (spec.uses_raw, spec.releases, spec.rate, spec.concurrency) == (True, ("v8.5.8",), 75, 10)
     assert "--api-version 2" in spec.command_line()
 
 

@@ -61,7 +61,7 @@ def test_wrong_options_are_refused(options, words):
 
 def test_a_run_tests_a_binary_beside_the_image_of_pd(shell, names, standin_binaries, docker_engine):
     _, pd, *_, version = shell.images
-    docker_engine.api.tag(f"{pd}:{version}", names["pd-image"], "v8.5.4")
+    docker_engine.api.tag(f"{pd}:{version}", names["pd-image"], "v8.5.8")
     done = shell.run_with_retries(
         "run", "bank", "--kv-binary", str(standin_binaries / "tikv-server"), "--kv", "1", *SMALLEST,
         "--nemesis", "none", "--time-limit", "2", *(f"--{option}={name}" for option, name in names.items()),
