@@ -40,7 +40,7 @@ def test_a_value_size_has_a_unit_or_none(given, size):
     assert make_spec("bank", value_size=given).value_size == size
 
 
-@pytest.mark.parametrize("given", ["0", "-1", "2MB", "1.5KB", "long", True])
+@pytest.mark.parametrize("given", ["0", "-1", "2MB", "1.5MB", "0.5", "long", True])
 def test_other_value_sizes_are_refused(given):
     with pytest.raises(UsageError, match="value-size must be a size such as 256 or 40KB"):
         make_spec("bank", value_size=given)

@@ -379,4 +379,4 @@ def test_a_read_that_is_invoked_without_nil_is_one_with_nil(tmp_path, process, r
         f"{{{process} 1, :type :invoke, :f :txn, :value [[:r 7]]}}\n"
         f"{{{process} 1, :type :fail, :f :txn, :value [[:r 7]]}}\n"
     )
-    assert qq.check_history(file).valid is valid
+    assert qq.judge_file(file)[0].valid is valid
