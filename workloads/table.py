@@ -27,6 +27,7 @@ from quorumquake.workloads.parts.table_client import INDEX_VALUE, RowCodec, RowK
 from quorumquake.workloads.parts.table_queries import EVERYTHING, Queries, for_replicas
 
 LOOKUPS: Final = "lookups"
+MIN_LOOKUPS: Final = "min_lookups"
 ENGINE_MB: Final = "engine_mb"
 
 _BANK_READ_CHANCE: Final = (1, 12)  # such a read resolves all locks, which the selects should meet
@@ -56,6 +57,7 @@ class Table(Bank):
         read_share(60),
         *(each for each in Bank.OPTIONS if each.name in ("scans", "lock_runs")),
         WorkloadOption(LOOKUPS, "on", "whether stores also look up the rows of an index", ("on", "off")),
+        WorkloadOption(MIN_LOOKUPS, 0, "with fewer lookups, the run is unknown; 1 if you write lookups=on"),
         WorkloadOption(ENGINE_MB, 0, "switches the in-memory engine on, with this capacity in MB"),
     )
 

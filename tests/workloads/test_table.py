@@ -1,9 +1,11 @@
 """The workload `table` on the simulation, where plain scans stand in for the coprocessor."""
 
+import asyncio
 import struct
 import zlib
 from copy import deepcopy
 from functools import cache
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, settings
@@ -18,6 +20,9 @@ from quorumquake.harness.core.op import INFO, OK
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.selects import Part, Query, is_select
 from quorumquake.harness.core.table_keys import TABLE_END, TABLE_PREFIX, index_key, row_key, table_key_name
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.feature import Settings
+from quorumquake.harness.features.table.feature import TableReads
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
@@ -197,3 +202,32 @@ def test_after_a_wrong_select_no_model_is_said_to_hold(coins, holds):
     spec = make_spec("table", SMALL, seed=1, **IN_DOCKER, **MIXED)
     results = judge(History.from_ops(ops, Table.encoder), spec)
     assert results.models["snapshot-isolation"] == holds
+
+
+@pytest.mark.parametrize(
+    ("options", "has_lookups"), [({}, True), ({"api_version": 2}, False), ({"keyspace": "k"}, False)]
+)
+def test_a_keyspace_gets_no_lookups_and_the_plan_says_so(options, has_lookups):
+    spec = make_spec("table", **IN_DOCKER, **options)
+    feature, workload = TableReads(spec, Settings("")), Table(spec.workload_options, "run")
+    feature.run = SimpleNamespace(cluster=SimpleNamespace(describe=dict), workload=workload)
+
+    async def begin():
+        async with feature.during_run():
+            return workload.queries.has_lookups
+
+    assert asyncio.run(begin()) == has_lookups
+    assert any("index lookups" in note for note in feature.notes()) != has_lookups
+
+
+SAVED = {option.name: option.default for option in Table.OPTIONS if option.name != "min_lookups"}
+
+
+@pytest.mark.parametrize(
+    ("given", "judged", "valid"),
+    [({"lookups": "on"}, 0, "unknown"), ({"lookups": "on"}, 1, True), ({}, 0, True), (SAVED, 0, True)],
+)
+def test_a_run_is_unknown_without_the_lookups_that_the_user_named(given, judged, valid):
+    feature = TableReads(make_spec("table", given, **IN_DOCKER), Settings(""))
+    results = SimpleNamespace(verdicts=[Verdict("table", valid=True, details={"selects": {"lookup": judged}})])
+    assert feature.amend(results, SimpleNamespace(is_whole=True)).verdicts[0].valid == valid

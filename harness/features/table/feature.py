@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncIterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from quorumquake.checkers.incidents.diagnosis import node_names
 from quorumquake.checkers.table.checker import TableChecker
@@ -21,12 +21,20 @@ from quorumquake.harness.feature import CheckCase, Feature, ServerNeeds
 from quorumquake.harness.features.table.engine import engine_settings, load_and_evict
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
 from quorumquake.reports.table import table_sections
-from quorumquake.workloads.table import ENGINE_MB, LOOKUPS
-
-if TYPE_CHECKING:
-    from quorumquake.workloads.table import Table
+from quorumquake.workloads.table import ENGINE_MB, LOOKUPS, MIN_LOOKUPS, Table
 
 _PANIC: Final = "index-lookup-panic"
+_NOT_IN_KEYSPACES: Final = "a store looks for the rows of a lookup outside their keyspace"
+
+
+def _has_keyspaces(spec: RunSpec) -> bool:
+    return spec.api_version == 2 or bool(spec.keyspace)
+
+
+def _names_lookups(given: Mapping[str, Any]) -> bool:
+    """Return whether the user asks for lookups. A saved scenario does not: it writes every option, also defaults."""
+    is_saved = all(option.name in given for option in Table.OPTIONS if option.name != MIN_LOOKUPS)
+    return given.get(LOOKUPS) == "on" and not is_saved
 
 
 class TableReads(Feature):
@@ -38,6 +46,8 @@ class TableReads(Feature):
 
     @staticmethod
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
+        if workload == TABLE and _names_lookups(given.get("workload-opt", {})):
+            return {"workload-opt": {MIN_LOOKUPS: 1}}
         if workload != TABLE or not given.get("only-new"):
             return {}
         has_bug = shipped_findings()[_PANIC].is_expected_in(given.get("version", SERVERS["version"].default))
@@ -52,13 +62,15 @@ class TableReads(Feature):
     def refuse(self, workload: Workload) -> None:
         if library := self.spec.library:
             raise UsageError(f"the workload {TABLE} does not work with {library.title}; it needs the pinned client-go")
-        if self.spec.workload_options[ENGINE_MB] and self.spec.api_version == 2:
+        if self.spec.workload_options[ENGINE_MB] and _has_keyspaces(self.spec):
             raise UsageError(f"TiKV has no in-memory engine with API version 2: omit {ENGINE_MB}")
 
     def notes(self) -> list[str]:
         if self.spec.only_new and self.spec.workload_options[LOOKUPS] == "off":
             bug = shipped_findings()[_PANIC]
             return [f"untested, because of a known bug: index lookups in the store ({bug.link})"]
+        if self.spec.workload_options[LOOKUPS] == "on" and _has_keyspaces(self.spec):
+            return [f"untested, because {_NOT_IN_KEYSPACES}: index lookups in the store"]
         return []
 
     @contextlib.asynccontextmanager
@@ -66,7 +78,7 @@ class TableReads(Feature):
         from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
 
         versions = releases.versions_by_store(self.run.cluster.describe()).values()
-        if any(releases.lacks(each, releases.INDEX_LOOKUP) for each in versions):
+        if _has_keyspaces(self.spec) or any(releases.lacks(each, releases.INDEX_LOOKUP) for each in versions):
             cast("Table", self.run.workload).queries.has_lookups = False
         yield
 
@@ -86,6 +98,19 @@ class TableReads(Feature):
         stored = read_if_sound(case.folder.spec, dict[str, Any]) if case.folder else None
         names = node_names((stored or {}).get("description"), case.history)
         return [*checkers, TableChecker(cast("Table", case.workload).set_up(), names)]
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        """Make a valid verdict unknown if the user asked for more lookups than the checker has judged."""
+        wanted = self.spec.workload_options.get(MIN_LOOKUPS, 0)
+        for verdict in results.verdicts if case.is_whole else ():
+            judged = verdict.details.get("selects", {}).get("lookup", 0) if verdict.checker == TABLE else wanted
+            if verdict.valid is True and judged < wanted:
+                verdict.valid = "unknown"
+                verdict.note = (
+                    f"you asked for index lookups in the store, and {judged} were judged: they need v8.5.5 or later, "
+                    "API version 1, and reads from leaders"
+                )
+        return results
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
