@@ -51,6 +51,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         pruner: frees the memory of a long simulated run.
         reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
         timers: returns those of the servers, also before ``start``; the defaults unless the run creates the cluster.
+        failover_timers: like ``timers``, but without stores whose slow elections decide no failover.
         probes: returns the requests of probes, if the cluster is simulated.
         message_recorder: the relay between the stores, if the run has one.
         backup_folder: after ``start``, the folder that all stores share, if the run has backups.
@@ -77,6 +78,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     postpone_stop: Callable[[], AbstractContextManager[None]] = nullcontext
     save_data: Callable[[Path], Coroutine[Any, Any, KeptData]] | None = None
     timers: Callable[[], Timers] = Timers
+    failover_timers: Callable[[], Timers] | None = None
     probes: Callable[[], Probes] | None = None
     message_recorder: RecordsMessages | None = None
     backup_folder: BackupFolder | None = None

@@ -365,6 +365,7 @@ class DockerCluster(TikvCluster):
             notes=notes,
             expect_lost_store=lambda: self.set_up_for(self._needs._replace(lost_store=True)),
             timers=Timers if self._origin == "existing" else self.setup.timers,
+            failover_timers=None if self._origin == "existing" else self.setup.failover_timers,
             failure=lambda: self.relay.failure,
             message_recorder=self.relay if self.needs_relay else None,
             backup_folder=self.backups.paths,

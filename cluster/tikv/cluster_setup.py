@@ -13,6 +13,7 @@ from quorumquake.cluster.tikv.releases import OLDEST, is_older, release_name
 from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
 from quorumquake.cluster.tikv.store_labels import describe_labels, labels_beside
 from quorumquake.cluster.tikv.store_setup import StoreSetup
+from quorumquake.cluster.tikv.timers import failover_timers
 from quorumquake.harness.config.deployment import Deployment
 from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.text import count, escaped
@@ -58,6 +59,11 @@ class ClusterSetup(StoreSetup):
         each = [super().timers(), *(self.of_node(node).timers() for node in self._own_settings())]
         longest = Timers(*map(max, zip(*map(msgspec.structs.astuple, each), strict=True)))
         return longest if all(one.resolved_ms for one in each) else msgspec.structs.replace(longest, resolved_ms=0)
+
+    def failover_timers(self) -> Timers:
+        """Return the timers that decide how long a failover takes."""
+        stores = [self.of_node(f"kv{number}")._chosen for number in range(1, self._options.kv + 1)]  # noqa: SLF001
+        return failover_timers(stores, self._fitted["pd"].settings, replicas_of(self._options))
 
     def settings_of_stores(self) -> list[Table]:
         """Return the settings that the stores share, and those of each server that has its own."""

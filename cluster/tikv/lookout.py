@@ -15,12 +15,13 @@ import httpx
 
 from quorumquake.cluster.api.lookout import PD_GROUP, SeenRegion, SeenStores
 from quorumquake.cluster.api.probes import Answer
+from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.meter import reachable_status_address
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, region_from
 from quorumquake.cluster.tikv.replica_state import read_replica_state
 from quorumquake.cluster.tikv.settings import Table, value_at
-from quorumquake.cluster.tikv.timers import timers_of
+from quorumquake.cluster.tikv.timers import failover_timers, positive_number
 from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.text import either, printable
@@ -183,7 +184,7 @@ class TikvLookout:
         texts = {
             key: sorted({printable(each, 40) for each in found if each is not None}) for key, found in values.items()
         }
-        timers = max((timers_of(each, pd) for each in stores or [{}]), key=lambda each: each.election_ms)
+        timers = failover_timers(stores or [{}], pd, positive_number(pd, "replication.max-replicas", USUAL_REPLICAS))
         return timers, {key: either(found) for key, found in texts.items() if found}
 
     async def _configuration_at(self, url: str) -> Table:

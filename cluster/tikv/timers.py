@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
+
+from msgspec.structs import replace
 
 from quorumquake.cluster.tikv.leases import milliseconds
 from quorumquake.cluster.tikv.settings import Table, value_at
@@ -28,6 +31,25 @@ def timers_of(tikv: Table, pd: Table) -> Timers:
         stale_check_ms=duration_ms(tikv, "raftstore.peer-stale-state-check-interval", "5m") if hibernates else 0,
         limits_resolver=value_at(tikv, "resolved-ts.memory-quota") is not None,
     )
+
+
+def failover_timers(stores: Sequence[Table], pd: Table, replicas: int) -> Timers:
+    """Return the timers after a failure of stores, whose settings may differ.
+
+    A majority of a region's replicas survives, at worst on the slowest stores, and its quickest member campaigns. So a
+    single store that is set up never to lead delays no election, unless it also withholds its vote for longer.
+    """
+    slowest_first = sorted(stores, key=lambda store: timers_of(store, pd).election_ms, reverse=True)
+    survivors = max(1, min(replicas // 2 + 1, len(stores) - 1))
+    candidate = slowest_first[survivors - 1]
+    timers = timers_of(candidate, pd)
+    return replace(timers, election_ms=timers.election_ms + max(map(_no_vote_ms, stores)) - _no_vote_ms(candidate))
+
+
+def _no_vote_ms(tikv: Table) -> int:
+    """Return for how long a follower refuses to vote after it has heard from its leader."""
+    ticks = positive_number(tikv, "raftstore.raft-election-timeout-ticks", 10)
+    return ticks * duration_ms(tikv, "raftstore.raft-base-tick-interval", "1s")
 
 
 def positive_number(settings: Table, key: str, default: int) -> int:

@@ -106,7 +106,8 @@ def plan_drill(names: Sequence[str], cluster: Cluster, topology: Topology, given
     """
     shortest_s, usual_s = _BASELINE_S
     baseline_ns = round(min(max(given_s or usual_s, shortest_s), usual_s) * SECOND)
-    timers = facilities_of(cluster).timers()
+    facilities = facilities_of(cluster)
+    timers = (facilities.failover_timers or facilities.timers)()
     capabilities = cluster.capabilities()
     rows = []
     at = WARM_UP_NS + baseline_ns

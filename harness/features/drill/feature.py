@@ -28,6 +28,7 @@ from quorumquake.harness.features.drill.failures import chosen_failures, needs_d
 from quorumquake.harness.features.drill.orders import Orders
 from quorumquake.harness.features.drill.rows import Rows
 from quorumquake.harness.features.drill.service import Payment, ServiceLevel
+from quorumquake.harness.features.drill.slow_timers import notes_on_timers
 from quorumquake.harness.features.drill.watch import Watch
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.run_folder import RunFolder
@@ -93,7 +94,7 @@ class Drill(RecordedCheck):
         of_disasters.refuse(spec, workload)
 
     def notes(self) -> list[str]:
-        return of_disasters.notes(self.spec)
+        return of_disasters.notes(self.spec) if self._has_disaster else notes_on_timers(self.spec)
 
     def meet_cluster(self, cluster: Cluster) -> None:
         self._cluster = cluster

@@ -1,4 +1,4 @@
-"""DR Auto-Sync and the limits of servers, from each kind of file that can have them."""
+"""DR Auto-Sync, distant stores and the limits of servers, from each kind of file that can have them."""
 
 import tomllib
 from pathlib import Path
@@ -10,6 +10,7 @@ from quorumquake.cluster.tikv.machine_share import Machine
 from quorumquake.cluster.tikv.store_setup import RunNeeds
 from quorumquake.cluster.tikv.two_sites import rules_of
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.features.drill.slow_timers import notes_on_timers
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 
@@ -136,3 +137,23 @@ def test_limits_of_servers_are_named_and_bound_the_memory(tmp_path, monkeypatch,
     spec = spec_of(tmp_path / name, "store-dies")
     assert any(note.startswith("left out") and note.endswith(left_out) for note in notes(spec).splitlines())
     assert settings(spec, "kv1", "tikv")["memory-usage-limit"] == "2304MB"
+
+
+FAR_STORE = (FILES / "far-store.yaml").read_text()
+NEVER_LEADS = FAR_STORE[FAR_STORE.index("      raftstore.") :]
+
+
+@pytest.mark.parametrize(
+    ("topology", "seconds"),
+    [
+        (FAR_STORE, 45),
+        (FAR_STORE.replace("{zone: b}\n", "{zone: b}\n" + NEVER_LEADS), 2205),  # one of the two must lead
+        (FAR_STORE + "      raftstore.raft-election-timeout-ticks: 50\n", 125),  # it votes 40 s later
+    ],
+    ids=["one", "two", "late vote"],
+)
+def test_a_failure_lasts_as_long_as_the_surviving_stores_need(tmp_path, topology, seconds):
+    (tmp_path / "far.yaml").write_text(topology)
+    plan = plan_run(spec_of(tmp_path / "far.yaml", "store-dies"))
+    assert [row.duration for row in plan.schedule.drill.rows] == [seconds * 10**9]
+    assert any("--failure-time" in note for note in notes_on_timers(plan.spec)) == (seconds > 45)

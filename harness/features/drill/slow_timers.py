@@ -1,0 +1,23 @@
+"""Tells the user why the failures of a drill last longer than usual."""
+
+from __future__ import annotations
+
+from quorumquake.harness.config.options import RunOptions
+from quorumquake.harness.core.stall_bound import Timers
+
+
+def notes_on_timers(options: RunOptions) -> list[str]:
+    """Return a sentence if the election timers of new servers prolong the failures."""
+    if options.docker is None or options.failure_time_s:
+        return []
+    from quorumquake.cluster.tikv.cluster_setup import ClusterSetup  # noqa: PLC0415 (a check loads nothing of TiKV)
+    from quorumquake.cluster.tikv.store_setup import RunNeeds  # noqa: PLC0415
+
+    timers, usual = ClusterSetup(options.docker, RunNeeds()).failover_timers(), Timers()
+    elections = {"TiKV": (timers.election_ms, usual.election_ms), "PD": (timers.pd_election_ms, usual.pd_election_ms)}
+    return [
+        f"failures last longer than usual, because your settings let an election in {server} take {own_ms / 1000:g} s "
+        f"instead of {usual_ms / 1000:g} s; --failure-time sets their length"
+        for server, (own_ms, usual_ms) in elections.items()
+        if own_ms > usual_ms
+    ]
