@@ -29,6 +29,7 @@ class Cases:
         self.undecided = dict.fromkeys(RULES, 0)
         self.left_out: dict[str, str] = {}
         self._broken = Counter[tuple[str, str]]()
+        self._in_gaps = Counter[tuple[str, str]]()
         self._breaches: dict[tuple[str, str], list[Breach]] = defaultdict(list)
         self._reported: set[tuple[str, str]] = set()
 
@@ -42,12 +43,14 @@ class Cases:
         key: bytes = b"",
         start_ts: int = 0,
         cause: str = "",
+        is_in_gap: bool = False,
     ) -> None:
         """Record that a rule is broken. Repeated messages give the same explanation, and count once."""
         if (rule, explanation) in self._reported:
             return
         self._reported.add((rule, explanation))
         self._broken[cause, rule] += 1
+        self._in_gaps[cause, rule] += is_in_gap
         kept = self._breaches[cause, rule]
         # A large transaction must leave room for the breaches of others.
         if len(kept) < _KEPT and (not start_ts or sum(each.start_ts == start_ts for each in kept) < _KEPT_OF_ONE):
@@ -63,5 +66,5 @@ class Cases:
             if rule in counts:
                 counts[rule].checked += count
                 breaches = sorted(self._breaches[cause, rule], key=lambda breach: breach.time_ns)
-                broken.append(BrokenRule(rule, cause, count, breaches))
+                broken.append(BrokenRule(rule, cause, count, breaches, in_gaps=self._in_gaps[cause, rule]))
         return RuleResults(messages, counts, broken, self.left_out)

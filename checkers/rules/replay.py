@@ -22,12 +22,14 @@ class HeldLock(NamedTuple):
     Attributes:
         foreign_rollbacks: the entries that rolled another transaction back on this key, and left the lock.
         safe_before: the safe timestamp of the key before the first of them.
+        follows_gap: whether the record may lack its prewrite, and such a rollback after that.
     """
 
     lock: Lock
     logged: Logged
     foreign_rollbacks: tuple[Logged, ...] = ()
     safe_before: int = 0
+    follows_gap: bool = False
 
 
 class Claim(NamedTuple):
@@ -47,12 +49,14 @@ class RegionState:
         rollbacks: by key and start_ts, the entries that wrote the rollback records.
         claims: those for earlier indices.
         widened_at: the last index at which the region may have gained keys. TiKV ignores claims for earlier indices.
+        has_gap: whether the record may lack writes of the keys that are absent from ``locks``.
     """
 
     locks: dict[bytes, HeldLock | None] = field(default_factory=dict)
     rollbacks: dict[tuple[bytes, int], Logged] = field(default_factory=dict)
     claims: list[Claim] = field(default_factory=list)
     widened_at: int = 0
+    has_gap: bool = False
 
     def claim_on(self, key: bytes) -> Message | None:
         """Return the announcement of the highest safe timestamp of a key."""
@@ -68,13 +72,14 @@ class RegionState:
         rollbacks = {each: self.rollbacks.pop(each) for each in list(self.rollbacks) if _is_in(each[0], start, end)}
         claims = self.claims
         self.claims = (_clip(claims, b"", start) if start else []) + (_clip(claims, end, b"") if end else [])
-        return RegionState(locks, rollbacks, _clip(claims, start, end))
+        return RegionState(locks, rollbacks, _clip(claims, start, end), has_gap=self.has_gap)
 
     def add(self, other: RegionState) -> RegionState:
         """Add the state of other keys, and return this state."""
         self.locks |= other.locks
         self.rollbacks |= other.rollbacks
         self.claims += other.claims
+        self.has_gap |= other.has_gap
         return self
 
 
@@ -87,7 +92,7 @@ def replay(groups: Mapping[int, Group], logs: Iterable[Iterable[Step]]) -> Itera
     for step in heapq.merge(*logs, key=lambda step: step.logged.message.time):
         region, index, command = step.logged.message.region, step.logged.entry.index, step.logged.entry.command
         if step.follows_hole or command.kind == "bulk":
-            states[region] = RegionState(widened_at=index - 1)
+            states[region] = RegionState(widened_at=index - 1, has_gap=True)
         state = states[region]
         if step.is_current and command.kind in ("write", "split", "prepare-merge", "commit-merge"):
             _adopt_claims(state, waiting[region], index, command.version)
@@ -101,6 +106,7 @@ def replay(groups: Mapping[int, Group], logs: Iterable[Iterable[Step]]) -> Itera
         elif command.kind == "commit-merge" and (source := command.other):
             state.take(source.start, source.end)
             state.widened_at = index
+            state.has_gap |= not step.is_current or (source.id, command.index) not in sources
             if step.is_current:  # otherwise it may repeat an earlier merge, and the source's state is outdated
                 state.add(sources[source.id, command.index].take(source.start, source.end))
 

@@ -58,6 +58,7 @@ class Transactions:
 
     def _forget(self, command: Command, state: RegionState) -> None:
         """Handle a write that TiKV may have skipped."""
+        state.has_gap = True
         for lock in command.locks:
             state.locks.pop(lock.key, None)
             self._undecided["one-lock"] += bool(lock.kind)
@@ -87,7 +88,7 @@ class Transactions:
         if old and old.lock.kind in _PREWRITES:  # a new lifetime or min_commit_ts
             state.locks[key] = old._replace(lock=lock, logged=logged)
             return
-        state.locks[key] = HeldLock(lock, logged)
+        state.locks[key] = HeldLock(lock, logged, follows_gap=state.has_gap and not is_known)
         if lock.kind in _PREWRITES:
             self._prewrite(lock, logged, state)
 
@@ -187,7 +188,9 @@ class Transactions:
             prewrite = self.prewrites.get((write.key, write.start_ts), held.logged)
             self._breach("safe-ts", write, logged, what, prewrite, rollback, claim, cause=FORGOTTEN_LOCK)
         elif held:
-            self._breach("safe-ts", write, logged, what, held.logged, claim)
+            self._breach(
+                "safe-ts", write, logged, what, held.logged, claim, is_in_gap=self._lacks_cause(claim, held, write)
+            )
         else:
             self._breach("safe-ts", write, logged, f"{what}. It committed in one phase", claim)
 
@@ -196,6 +199,13 @@ class Transactions:
         last = self._applied[claim.region].get(claim.index)
         earlier = (each for each in held.foreign_rollbacks if each.entry.index <= claim.index)
         return next((each for each in earlier if last and _tracker(each) == _tracker(last)), None)
+
+    def _lacks_cause(self, claim: Message, held: HeldLock, write: Write) -> bool:
+        """Return whether the record lacks an entry that could prove that the leader had forgotten the lock."""
+        if held.follows_gap:
+            return True
+        may_be_forgotten = bool(held.foreign_rollbacks) and held.safe_before < write.ts
+        return may_be_forgotten and claim.index not in self._applied[claim.region]
 
     def _check_primaries(self) -> None:
         for start_ts, (write, logged) in self._first_commits.items():
@@ -219,11 +229,14 @@ class Transactions:
         what: str,
         *before: Logged | Message | Sighting,
         cause: str = "",
+        is_in_gap: bool = False,
     ) -> None:
         key, start_ts = change.key, change.start_ts
         evidence = [each.line(key) if isinstance(each, Logged) else each for each in (*before, logged)]
         text = f"On {key_name(key)}, transaction {start_ts} {what}."
-        self._cases.breach(rule, logged.message.region, text, evidence, key=key, start_ts=start_ts, cause=cause)
+        self._cases.breach(
+            rule, logged.message.region, text, evidence, key=key, start_ts=start_ts, cause=cause, is_in_gap=is_in_gap
+        )
 
 
 def _tracker(logged: Logged) -> tuple[int, int, int]:

@@ -29,10 +29,12 @@ from quorumquake.checkers.shipped.stale_old_value import sent_cached_value_in_ru
 from quorumquake.harness.core.disasters import SMALL_GAP
 from quorumquake.harness.core.known import Recognition, contains
 from quorumquake.harness.core.op import CLIENT_SAID, COMMIT_DEADLINE_US, transactions_in
-from quorumquake.harness.core.rules import FORGOTTEN_LOCK
+from quorumquake.harness.core.rules import FORGOTTEN_LOCK, BrokenRule
 from quorumquake.harness.core.shipped import ShippedFinding, shipped_findings
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.traced_request import TracedRequest
 
+_UNPROTECTED: Final = "unprotected-rollback"
 _EMPTY_MANIFEST: Final = "[PD:leveldb:ErrLevelDBOpen]leveldb: manifest corrupted (field 'comparer'): missing"
 _REFUSALS: Final = frozenset(
     ("StaleCommand", "NotLeader", "EpochNotMatch", "RegionNotFound", "ServerIsBusy", "NotSent")
@@ -56,6 +58,19 @@ def recognise_anomaly(anomaly: Anomaly, record: RunRecord, fixes: Fixes) -> Reco
     # Among equal symptoms, a bug that an upgrade would mend comes first.
     similar.sort(key=lambda each: not (each.fixed_in and any(map(each.affects, record.versions[each.component]))))
     return next(filter(None, (each.resemblance(record.versions[each.component]) for each in similar)), None)
+
+
+def may_be_known(anomaly: Anomaly, record: RunRecord) -> bool:
+    """Return whether the record lacks what would prove or refute that a shipped finding broke a rule."""
+    broken = _broken_rule(anomaly, record)
+    if broken is None:
+        return False
+    if broken.in_gaps == broken.count:
+        return True
+    rollback = shipped_findings()[_UNPROTECTED]
+    if not _has_symptom(anomaly, record, rollback) or not any(map(rollback.is_expected_in, record.versions["TiKV"])):
+        return False
+    return not any(each.for_update_ts for each in _prewrites_behind(broken, record))
 
 
 def acceptable_findings() -> dict[str, tuple[str, ...]]:
@@ -146,12 +161,23 @@ def _declared_sync_with_gap(anomaly: Anomaly, _: RunRecord) -> bool:
 
 def _rolled_back_optimistic_primary(anomaly: Anomaly, record: RunRecord) -> bool:
     """Return whether the trace shows that the transaction of each unprotected rollback was optimistic."""
-    broken = next((each for each in record.broken_rules if each.label == anomaly.rule), None)
-    if broken is None or len(broken.breaches) < broken.count or not record.trace:
+    broken = _broken_rule(anomaly, record)
+    if broken is None or len(broken.breaches) < broken.count:
         return False
+    prewrites = _prewrites_behind(broken, record)
+    has_all = {each.start_ts for each in broken.breaches} == {each.start_ts for each in prewrites}
+    return has_all and not any(each.for_update_ts for each in prewrites)
+
+
+def _broken_rule(anomaly: Anomaly, record: RunRecord) -> BrokenRule | None:
+    return next((each for each in record.broken_rules if each.label == anomaly.rule), None)
+
+
+def _prewrites_behind(broken: BrokenRule, record: RunRecord) -> list[TracedRequest]:
+    """Return the traced prewrites of the transactions that broke a rule."""
     owners = {each.start_ts for each in broken.breaches}
-    prewrites = [each for each in record.trace.of_transactions(owners) if each.type == "Prewrite"]
-    return owners == {each.start_ts for each in prewrites} and not any(each.for_update_ts for each in prewrites)
+    requests = record.trace.of_transactions(owners) if record.trace else ()
+    return [each for each in requests if each.type == "Prewrite"]
 
 
 # The parts of symptoms that the list cannot express. They prove nothing.
@@ -172,5 +198,5 @@ _PROOFS: Final[dict[str, Callable[[Anomaly, RunRecord], bool]]] = {
     "checkpoint-of-dropped-task": announced_for_dropped_task,
     "overwritten-log-metadata": overwrote_flush_without_timestamp,
     "early-sync": _declared_sync_with_gap,
-    "unprotected-rollback": _rolled_back_optimistic_primary,
+    _UNPROTECTED: _rolled_back_optimistic_primary,
 }

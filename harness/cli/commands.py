@@ -287,6 +287,7 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
         changes.update({option.field: chosen.get(name, "") for name, option in CLIENT.items()}, client_reason="")
     changes["out"] = typed.get("out", str(folder.path.parent.parent))
     changes["shipped"] = None  # today's findings count, as does today's date
+    changes["only_reports"] = False
     if file := typed.get("known"):
         changes.update(known=file, accepted=read_known(Path(file)))
     else:

@@ -289,13 +289,13 @@ class RunOptions:
     broken_rules: str | None = check_option(
         None,
         REPORT_OR_FAIL,
-        "Whether a broken rule in the messages between the stores fails the run. [default: report]",
+        "Whether a broken rule in the messages between the stores fails the run. [default: unless it is a known bug]",
         off=None,
     )
     leaks: str | None = check_option(
         None,
         REPORT_OR_FAIL,
-        "Whether a store that keeps snapshots, requests, files or replicas fails the run. [default: report]",
+        "Whether a store that keeps snapshots, requests, files or replicas fails the run. [default: where measured]",
         off=None,
     )
     client_anomalies: str = check_option(
@@ -437,6 +437,7 @@ class RunSpec(RunOptions):
         has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
         server: product and version of an SQL database, on which the claim depends.
         added_locks: whether the harness chose ``locks``, because the level of an SQL database permits lost updates.
+        only_reports: whether rules and leaks fail the run only on request, as in the runs of 0.6.0 and older.
     """
 
     extends: bool = False
@@ -451,6 +452,7 @@ class RunSpec(RunOptions):
     added_locks: bool = False
     named: tuple[str, ...] | None = None
     has_auto_rate: bool = False
+    only_reports: bool = False
 
     @staticmethod
     def of(content: Mapping[str, Any]) -> RunSpec:
@@ -466,7 +468,7 @@ class RunSpec(RunOptions):
             if isinstance(options, dict) and old in options:
                 others = {name: value for name, value in options.items() if name != old}
                 content = {**content, "workload_options": others, RUN[today].field: options[old]}
-        return msgspec.convert(without_programs(content), RunSpec)
+        return msgspec.convert({"only_reports": True, **without_programs(content)}, RunSpec)
 
     @property
     def may_add_faults(self) -> bool:

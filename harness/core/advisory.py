@@ -1,4 +1,4 @@
-"""The outcome of an advisory check: what it finds is reported, and fails a run only if the user asks for that."""
+"""The outcome of an advisory check: what it finds is always reported, also if it does not fail the run."""
 
 from __future__ import annotations
 

@@ -49,7 +49,8 @@ class BrokenRule(msgspec.Struct, frozen=True):
         count: the number of breaches. ``breaches`` has up to 200 of them, and at least one.
         recognised: the shipped finding with this cause.
         may_be_of_library: whether the run's client library, instead of TiKV, can have broken the rule.
-        exceeds_assumptions: whether the run had faults that TiKV does not promise to survive.
+        exceeds_assumptions: whether each breach followed a fault that TiKV does not promise to survive.
+        in_gaps: the breaches that may have a known cause, which a gap in the record hides.
     """
 
     rule: str
@@ -59,6 +60,7 @@ class BrokenRule(msgspec.Struct, frozen=True):
     recognised: Recognition | None = None
     may_be_of_library: bool = False
     exceeds_assumptions: bool = False
+    in_gaps: int = 0
 
     def __post_init__(self) -> None:
         """Refuse damaged results."""
@@ -71,10 +73,11 @@ class BrokenRule(msgspec.Struct, frozen=True):
         return f"{self.rule} ({self.cause})" if self.cause else self.rule
 
     def doubts(self) -> list[str]:
-        """Return a sentence for each reason why this may be no defect of TiKV."""
+        """Return a sentence for each reason why this may be no new defect of TiKV."""
         reasons = {
             "The faults exceeded what TiKV promises to survive, so this may be no defect.": self.exceeds_assumptions,
             "This can also be a mistake of the client library.": self.may_be_of_library,
+            "A gap in the record may hide a known cause.": self.in_gaps == self.count,
         }
         return [sentence for sentence, applies in reasons.items() if applies]
 

@@ -72,6 +72,8 @@ class Verdict(msgspec.Struct):
             by itself: one that ends its search at an anomaly, or shows an example of many, may have missed others.
         assumed: what the checker assumed or could not check, as short phrases: ``initial value 0 assumed``. They stand
             in the headline of a valid verdict.
+        shortfall: set if the checker's only doubts are too few operations or faults, or too little time. It stays unset
+            if anything looked wrong. A search may forgive such a doubt, and no other.
     """
 
     checker: str
@@ -84,6 +86,11 @@ class Verdict(msgspec.Struct):
     took_s: float = 0.0
     rest: Validity = "unknown"
     assumed: list[str] = []
+    shortfall: bool | msgspec.UnsetType = msgspec.UNSET
+
+    def __post_init__(self) -> None:
+        """Keep ``shortfall`` out of the JSON unless it says something."""
+        self.shortfall = (self.valid is not True and self.shortfall) or msgspec.UNSET
 
 
 class Reading(msgspec.Struct, frozen=True):

@@ -7,21 +7,22 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.rules.checker import check_rules
+from quorumquake.checkers.shipped.runs import may_be_known, recognise_anomaly
+from quorumquake.harness.check.assumptions import first_excess_ns
+from quorumquake.harness.check.run_record import record_of
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
 from quorumquake.harness.core.record import BinaryRecord
-from quorumquake.harness.core.rules import RULE_CHECKER, BrokenRule, RuleResults
-from quorumquake.harness.core.text import printable
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.rules import RULE_CHECKER, BrokenRule
+from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.feature import CheckCase, ServerNeeds
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import MESSAGES, RunFolder
-from quorumquake.harness.recorded_check import AdvisoryCheck
-from quorumquake.nemesis.registry import beyond_assumptions
+from quorumquake.harness.recorded_check import AdvisoryCheck, Weight
 from quorumquake.reports.rules import rule_sections
 
 # The client chooses the commit timestamp and decides which keys commit, and TiKV trusts it.
@@ -35,6 +36,7 @@ class BrokenRules(AdvisoryCheck):
     switch = "record-messages"
     name = RULE_CHECKER
     option = "broken-rules"
+    fails_by_default = True
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -52,29 +54,33 @@ class BrokenRules(AdvisoryCheck):
 
     def advise(self, results: Results, case: CheckCase) -> None:
         assert case.folder is not None  # a binary record exists only in a folder
-        rules = _check_record(case.folder, results.warnings)
-        results.rules = replace(rules, broken=[self._with_doubts(each, case) for each in rules.broken])
+        record = MessageRecord(case.folder)
+        rules = check_rules(record.batches(), RequestTrace(case.folder))
+        excess_ns = first_excess_ns(case.history, self.spec.drill)
+        broken = [self._with_doubts(each, excess_ns) for each in rules.broken]
+        results.rules = replace(rules, broken=broken, gaps=[*rules.gaps, *record.gaps()])
+
+    def weigh(self, finding: Anomaly, results: Results, case: CheckCase) -> Weight:
+        broken = results.broken_rule_of(finding)
+        assert broken is not None
+        record = record_of(self.spec, case, results)
+        known = recognise_anomaly(finding, record, {})
+        if broken.exceeds_assumptions or (known and known.relation == "matches"):
+            return Weight(valid=True)
+        if may_be_known(finding, record):
+            return Weight("unknown", f"a gap in the record hides whether a known bug broke the rule {broken.label}")
+        if broken.may_be_of_library and self.spec.client_anomalies != "fail":
+            return Weight("unknown", f"TiKV or the client library broke the rule {broken.label}")
+        return Weight(valid=False)
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
         return rule_sections(results)
 
-    def _with_doubts(self, broken: BrokenRule, case: CheckCase) -> BrokenRule:
+    def _with_doubts(self, broken: BrokenRule, excess_ns: float) -> BrokenRule:
         has_other_library = self.spec.used_library != "client-go"
         return replace(
             broken,
             may_be_of_library=has_other_library and broken.rule in _NEED_SOUND_CLIENT and not broken.cause,
-            exceeds_assumptions=any(beyond_assumptions(f.removeprefix("start-")) for f in case.history.f_names),
+            exceeds_assumptions=all(excess_ns <= each.time_ns for each in broken.breaches),
         )
-
-
-def _check_record(folder: RunFolder, warnings: list[str]) -> RuleResults:
-    """Check a run's record of messages. An error becomes a gap, and joins ``warnings``."""
-    try:
-        record = MessageRecord(folder)
-        rules = check_rules(record.batches(), RequestTrace(folder))
-        return replace(rules, gaps=[*rules.gaps, *record.gaps()])
-    except Exception as error:  # noqa: BLE001 (the verdict on the history stands without the rules)
-        crash = f"The check of the rules crashed: {type(error).__name__}: {printable(str(error))}."
-        warnings.append(crash)
-        return RuleResults(gaps=[crash])

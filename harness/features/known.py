@@ -5,15 +5,11 @@
 
 from __future__ import annotations
 
-import contextlib
 from typing import Final
 
-import msgspec
-
 from quorumquake.checkers.known import accept
-from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import acceptable_anomalies, acceptable_findings, recognise_anomaly
-from quorumquake.harness.check.stored_run import read_description
+from quorumquake.harness.check.run_record import record_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
@@ -35,7 +31,6 @@ _LABELS: Final = """\
 <p>{{ match.sentence_on("The anomaly " ~ name) }}
 {% if match.link.startswith("https://") %}<a href="{{ match.link }}">Read the bug report.</a>{% endif %}</p>
 {% endfor %}"""
-_LIBRARIES: Final = {"client-go": "client-go", "client-rust": "client-rust", "tikv-client": "client-rust"}
 
 
 class Known(Feature):
@@ -57,7 +52,7 @@ class Known(Feature):
 
     def amend(self, results: Results, case: CheckCase) -> Results:
         has_findings = results.anomalies() or any(each.found for each in results.advisories())
-        if has_findings and (record := _record_of(self.spec, case, results)).versions:
+        if has_findings and (record := record_of(self.spec, case, results)).versions:
             results = results.with_recognitions(lambda anomaly: recognise_anomaly(anomaly, record, self._shipped))
         return accept(results, self.spec.accepted, self._shipped)
 
@@ -77,54 +72,3 @@ class Known(Feature):
         if builds := builds_of(folder):
             sections.append(bugs_section(builds))
         return sections
-
-
-class _Store(msgspec.Struct):
-    version: str = ""
-
-
-class _Described(msgspec.Struct):
-    """The facts in the description of a cluster. One in Docker has its stores by name, and others have a list."""
-
-    pd_version: str = ""
-    stores: dict[str, str] | list[_Store] = []
-    client: str = ""
-    nodes: dict[str, str] = {}
-    advertised: dict[str, str] = {}
-    settings: dict[str, list[str]] = {}
-
-
-def _record_of(spec: RunSpec, case: CheckCase, results: Results) -> RunRecord:
-    described = _Described()
-    with contextlib.suppress(msgspec.ValidationError):
-        described = msgspec.convert(case.folder and read_description(case.folder), _Described)
-    return RunRecord(
-        case.history,
-        _tested_versions(spec, described),
-        spec.commit,
-        has_other_library=spec.library is not None,
-        folder=case.folder,
-        addresses={
-            node: (address, described.advertised.get(node, address)) for node, address in described.nodes.items()
-        },
-        settings=described.settings.get("tikv", ()),
-        broken_rules=results.rules.broken if results.rules else (),
-    )
-
-
-def _tested_versions(spec: RunSpec, described: _Described) -> dict[str, list[str]]:
-    """Return the versions of each real component of a run. An empty text stands for an unknown version."""
-    if spec.server.startswith("PostgreSQL") and spec.isolation == "serializable":
-        return {"PostgreSQL": [spec.server.partition(" ")[2]]}
-    if not spec.uses_library:
-        return {}
-    stores = described.stores
-    of_stores = list(stores.values()) if isinstance(stores, dict) else [each.version for each in stores]
-    upgraded = spec.releases[1:]
-    versions = {"TiKV": [*(of_stores or [""]), *upgraded], "PD": [described.pd_version, *upgraded]}
-    if library := spec.library:
-        if component := _LIBRARIES.get(library.name.removeprefix("surrealdb-")):
-            versions[component] = ["" if library.commit else library.version]
-    elif spec.client == "client-go":
-        versions["client-go"] = [described.client.partition(" ")[2]]
-    return versions

@@ -4,23 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable
 from typing import Final
 
 from quorumquake.checkers.leaks import judge_leaks, standing_of
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.harness.check.assumptions import first_excess_ns
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
 from quorumquake.harness.core.interfaces import Section, Workload
 from quorumquake.harness.core.leaks import LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.feature import CheckCase, Settings
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.recorded_check import AdvisoryCheck
+from quorumquake.harness.recorded_check import AdvisoryCheck, Weight
 
 _SAMPLE_S: Final = 5.0
 _SAMPLES: Final = 1000  # a long run measures less often, and adds about this many samples whenever its length triples
@@ -35,6 +37,7 @@ class LeakWatch(AdvisoryCheck):
     record = USAGE
     name = LEAK_CHECKER
     option = "leaks"
+    fails_by_default = True
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)
@@ -131,6 +134,10 @@ class LeakWatch(AdvisoryCheck):
     def advise(self, results: Results, case: CheckCase) -> None:
         if entries := list(USAGE.read(case.folder)):  # damage raises: a lost reading of zero could look like a leak
             results.leaks = judge_leaks(entries)
+
+    def weigh(self, finding: Anomaly, results: Results, case: CheckCase) -> Weight:
+        del finding, results
+        return Weight(valid=math.isfinite(first_excess_ns(case.history, self.spec.drill)))
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:

@@ -52,6 +52,7 @@ class FuzzResult(msgspec.Struct):
         client: the version of client-go.
         servers: the commits, the machine and the settings, for a bug report.
         accepted_crashes: those of ``crashes`` that have no program, and that ``--known`` accepts.
+        broken_rules: the value of ``--broken-rules``; empty if the user gave none.
         faults: the number of verified faults of each kind of ``--nemesis``.
         subscriptions: how many steps subscribed to the change feed. ``steps`` counts those that followed to the end.
         of_requests: whether the programs are made of single requests. ``requests`` counts those to one build.
@@ -213,11 +214,16 @@ class FuzzResult(msgspec.Struct):
         """
         self._accept(entries, only_new=only_new)
         advisory = {"broken-rules": self.broken_rules, "changes": self.changes}
+        unproved: list[str] = []
         for each in self.findings:
             code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
             if each.crowding and code == ExitCode.ANOMALY:
                 code = ExitCode.UNKNOWN
-            is_reported = advisory.get(failing_option(each.anomaly), "fail") != "fail"
+            how = advisory.get(failing_option(each.anomaly), "fail")
+            if not how and each.recognised:  # a broken rule that is a known bug, or may be one
+                code = ExitCode.VALID if each.match else ExitCode.UNKNOWN
+                unproved += [each.anomaly] if code and not each.known else []
+            is_reported = how == "report"
             is_reported |= self.excuses_base and each.is_of_base
             each.exit_code = ExitCode.VALID if each.known or is_reported else code
         new = [each for each in self.findings if not each.known]
@@ -236,6 +242,7 @@ class FuzzResult(msgspec.Struct):
             (is_cut_short, ExitCode.UNKNOWN, "Unknown: a known crash ended the search; avoid it with --without"),
             (client_ended, ExitCode.UNKNOWN, "Unknown: client-go crashed; see client.log"),
             (doubts, ExitCode.UNKNOWN, f"Unknown: {next(iter(doubts), '')}"),
+            (unproved, ExitCode.UNKNOWN, "Unknown: TiKV broke a rule, and nothing shows whether a known bug did that"),
             (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
             (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),
             (self.unstable > MOST_UNSTABLE * self.drawn, ExitCode.UNKNOWN, "Unknown: too many programs were unstable"),

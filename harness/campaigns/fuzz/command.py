@@ -148,9 +148,7 @@ def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
 
 
 def _new_tally(spec: RunSpec, options: FuzzOptions, typed: Mapping[str, Any]) -> FuzzTally:
-    result = FuzzResult(
-        spec.cluster, spec.seed, "", spec.client_anomalies, [], broken_rules=spec.broken_rules or "report"
-    )
+    result = FuzzResult(spec.cluster, spec.seed, "", spec.client_anomalies, [], broken_rules=spec.broken_rules or "")
     result.of_requests, result.against, result.changes = options.requests, options.against, options.changes
     result.left_out = dict.fromkeys(options.without, "--without")
     given = {name: value for name, value in typed.items() if name in FIXED_IN_FUZZ}

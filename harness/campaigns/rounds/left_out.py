@@ -45,7 +45,7 @@ class Trigger(NamedTuple):
         steps: the kinds of steps to leave out of programs.
         requests: the kinds of steps to leave out of programs of single requests.
         theme: the theme of a sort to leave out.
-        only_with: the bug can fail only a search with these options.
+        harmless_with: the bug cannot fail a search that has one of these options.
     """
 
     finding: str
@@ -59,7 +59,7 @@ class Trigger(NamedTuple):
     steps: tuple[str, ...] = ()
     requests: tuple[str, ...] = ()
     theme: str = ""
-    only_with: Mapping[str, Any] = {}
+    harmless_with: Mapping[str, Any] = {}
 
     def concerns(self, trials: Trials, workload: str) -> bool:
         """Return whether a round with these trials and this workload can have the trigger."""
@@ -84,7 +84,7 @@ TRIGGERS: Final = (
         _RUNS,
         {_FEED: (True,)},
         {_FEED: False},
-        only_with={"leaks": "fail"},
+        harmless_with={"leaks": "report"},
     ),
     *(Trigger(name, _BACKUPS, _RUNS, {_BACKUPS: (True,)}, {_BACKUPS: False}, theme=_BACKUPS) for name in BACKUP_BUGS),
     *(Trigger(name, "the loss of the whole cluster", _RUNS, theme="cluster-lost") for name in BACKUP_BUGS),
@@ -142,7 +142,7 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
         bug = shipped_findings()[trigger.finding]
         if not bug.is_expected_in(version) or (tally.workload and not trigger.concerns("runs", tally.workload)):
             continue
-        if any(given.get(name) != value for name, value in trigger.only_with.items()):
+        if any(given.get(name) == value for name, value in trigger.harmless_with.items()):
             continue
         entry = LeftOut(trigger.what, bug.id, bug.title, bug.link, bug.fixed_in)
         if _is_asked_for(trigger, given):

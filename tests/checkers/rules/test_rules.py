@@ -1,5 +1,6 @@
 """The rules of Raft and Percolator, on constructed records and on a real one."""
 
+import itertools
 import random
 from pathlib import Path
 
@@ -94,6 +95,7 @@ def test_gaps_in_a_real_record_break_no_further_rule(deep_run, seeds):
         broken = check_rules(with_gaps(deep_run, seed), None).broken
         found = {(each.rule, breach.start_ts) for each in broken for breach in each.breaches}
         assert found <= {("safe-ts", 471524242737332225)}, seed
+        assert all(each.cause or each.in_gaps == each.count for each in broken), seed
 
 
 def test_the_forgotten_lock_has_its_messages_in_order():
@@ -114,6 +116,22 @@ def test_the_forgotten_lock_has_its_messages_in_order():
     ]
 
 
+def test_whatever_the_record_lacks_the_forgotten_lock_never_looks_new():
+    raft = Raft(Wire())
+    raft.prewrite(A, 10)
+    raft.roll_back(A, 8)
+    for start_ts in range(1, 4):
+        raft.roll_back(B, start_ts)
+    raft.prewrite(A, 10, min_commit_ts=12)
+    raft.announce(20)
+    raft.commit(A, 10, 15)
+    messages = [message for batch in raft.wire.batches for message in batch.messages]
+    cuts = itertools.combinations(range(len(messages)), 2)
+    records = ([Batch(messages[:start], False, 0), Batch(messages[end:], True, 0)] for start, end in cuts if start)
+    found = [each for record in records for each in check_rules(record, None).broken]
+    assert {(each.cause, each.in_gaps) for each in found} == {(FORGOTTEN_LOCK, 0), ("", 1)}
+
+
 @pytest.mark.parametrize(("order", "key"), [("lrs", B), ("rls", A), ("lsrs", A), ("lrews", A), ("lrvws", A)])
 def test_a_rollback_that_is_not_the_cause_hides_no_breach(order, key):
     raft = Raft(Wire())
@@ -122,7 +140,9 @@ def test_a_rollback_that_is_not_the_cause_hides_no_breach(order, key):
     for step in order:
         steps[step]()
     raft.commit(A, 10, 15)
-    assert [(each.rule, each.cause) for each in check_rules(raft.wire.batches, None).broken] == [("safe-ts", "")]
+    assert [(each.rule, each.cause, each.in_gaps) for each in check_rules(raft.wire.batches, None).broken] == [
+        ("safe-ts", "", 0)
+    ]
 
 
 @pytest.mark.parametrize("case", [rule_cases.async_commit_below_a_read, rule_cases.read_index_below_what_a_client_knew])

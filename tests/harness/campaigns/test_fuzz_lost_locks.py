@@ -11,6 +11,7 @@ from quorumquake.checkers.store.programs import judge
 from quorumquake.harness.campaigns.fuzz import calm
 from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.core.probes import ReplicaState
+from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.steps import HeldLock
 from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from tests.checkers.store.test_programs import trace_of
@@ -42,8 +43,8 @@ def test_each_link_of_the_proof_is_needed(trace):
     assert judge(trace) is None
 
 
-@pytest.mark.parametrize(("option", "code"), [("report", 0), ("fail", 1)])
-def test_a_lost_lock_reaches_a_search_and_fails_it_only_on_request(option, code):
+@pytest.mark.parametrize(("option", "code"), [("report", 0), ("fail", 1), ("", 1)])
+def test_a_lost_lock_reaches_a_search_and_fails_it_unless_it_is_only_reported(option, code):
     trace = traced(LOST)
     result = FuzzResult("docker", 1, "", "fail", [], drawn=1, judged=1, steps={"put": 1}, broken_rules=option)
     result.findings = [FuzzFinding(trace, judge(trace), 10, 10)]
@@ -51,6 +52,17 @@ def test_a_lost_lock_reaches_a_search_and_fails_it_only_on_request(option, code)
     outcome = outcome_of_programs(result)
     assert outcome.code == code
     assert [(each.name, each.only_reported) for each in outcome.findings] == [("lost-lock", not code)]
+
+
+@pytest.mark.parametrize(("option", "code"), [("report", 0), ("fail", 1), ("", 3)])
+def test_a_lost_lock_that_resembles_a_known_bug_is_unknown_by_default(option, code):
+    trace = traced(LOST)
+    result = FuzzResult("docker", 1, "", "fail", [], drawn=1, judged=1, steps={"put": 1}, broken_rules=option)
+    result.findings = [
+        FuzzFinding(trace, judge(trace), 10, 10, recognised=shipped_findings()["hidden-lock"].resemblance())
+    ]
+    result.conclude((), client_ended=False)
+    assert (result.exit_code, "client-go" in result.headline) == (code, False)
 
 
 class Region:

@@ -115,7 +115,8 @@ def test_a_search_with_backups_on_such_a_release_keeps_them_and_warns():
 
 
 @pytest.mark.parametrize(
-    ("version", "leaks", "has_feed"), [("v8.1.2", "fail", False), ("v8.1.2", "report", True), ("v8.5.4", "fail", True)]
+    ("version", "leaks", "has_feed"),
+    [("v8.1.2", "fail", False), ("v8.1.2", None, False), ("v8.1.2", "report", True), ("v8.5.4", "fail", True)],
 )
 def test_a_release_that_keeps_subscriptions_loses_the_feed_only_if_leaks_fail(version, leaks, has_feed):
     tally, said = search(version, "bank", 20, leaks=leaks)

@@ -6,7 +6,9 @@ from types import SimpleNamespace
 from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
+from quorumquake.harness.check import assumptions
 from quorumquake.harness.check.known_file import draft_entries, read_known
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.whole_run import check_run
@@ -56,12 +58,61 @@ def run(original, tmp_path, monkeypatch):
     return run
 
 
-def test_a_broken_rule_fails_a_run_only_on_request_and_rules_out_no_model(run):
-    sound, reported = run.check(broken_rules="fail"), run.check(broken())
+def test_a_broken_rule_fails_a_run_unless_it_is_only_reported_and_rules_out_no_model(run):
+    sound, reported = run.check(broken_rules="fail"), run.check(broken(), broken_rules="report")
     failed = run.check(broken(), broken_rules="fail")
-    assert [each.exit_code for each in (sound, reported, failed)] == [0, 0, 1]
+    assert [each.exit_code for each in (sound, reported, failed, run.check(), run.check(broken()))] == [0, 0, 1, 0, 1]
     assert reported.broken_rules() == [broken()]
     assert (failed.models, failed.incidents, failed.warnings) == (sound.models, [], sound.warnings)
+
+
+def test_a_proved_known_bug_is_named_and_hides_nothing(run):
+    known, both = run.check(FORGOTTEN), run.check(broken("safe-ts"), FORGOTTEN)
+    assert (known.exit_code, both.exit_code) == (0, 1)
+    assert [each.rule for each in both.anomalies()] == ["safe-ts"]
+    for results in (known, both):
+        assert [each.recognised.id for each in results.only_reported()] == ["forgotten-lock"]
+
+
+@pytest.mark.parametrize(("in_gaps", "how", "code"), [(70, None, 3), (69, None, 1), (70, "fail", 1), (70, "report", 0)])
+def test_a_gap_that_hides_the_cause_leaves_the_run_unknown(run, in_gaps, how, code):
+    assert run.check(replace(broken("safe-ts"), in_gaps=in_gaps), broken_rules=how, only_new=True).exit_code == code
+
+
+@pytest.mark.parametrize(("version", "code"), [("7.5.1", 3), ("8.5.8", 1)])
+def test_without_a_trace_an_unprotected_rollback_may_be_known_only_in_an_old_release(run, version, code):
+    edit_json(run.folder.spec, description={"stores": {"kv1": version}})
+    assert run.check(broken("rollback-protected")).exit_code == code
+
+
+@pytest.mark.parametrize(
+    ("kind", "drill", "start_ns", "code"),
+    [
+        ("clock-step", None, 1_000, 0),
+        ("clock-step", None, 3_000, 1),
+        ("kill", None, 1_000, 1),
+        ("disaster", ("majority-lost",), 1_000, 0),
+        ("disaster", ("second-site-lost",), 1_000, 1),
+    ],
+)
+def test_only_a_breach_after_a_fault_that_tikv_need_not_survive_keeps_the_run_valid(
+    run, monkeypatch, *, kind, drill, start_ns, code
+):
+    monkeypatch.setattr(assumptions, "faults_of", lambda _: [SimpleNamespace(kind=kind, start_ns=start_ns)])
+    monkeypatch.setattr(broken_rules, "first_excess_ns", lambda history, _: assumptions.first_excess_ns(history, drill))
+    results = run.check(broken(time_ns=2_000))
+    assert (results.exit_code, ["exceeded" in each.explanation for each in results.only_reported()]) == (
+        code,
+        [] if code else [True],
+    )
+    assert run.check(broken(time_ns=2_000), broken_rules="fail").exit_code == 1
+
+
+def test_a_run_of_an_earlier_release_still_only_reports(run):
+    stored = json.loads(run.folder.spec.read_text())
+    del stored["only_reports"]
+    run.folder.spec.write_text(json.dumps(stored))
+    assert [run.check(broken(), broken_rules=how).exit_code for how in (None, "fail")] == [0, 1]
 
 
 def test_nothing_is_judged_during_the_run(run):
@@ -77,12 +128,18 @@ def test_a_long_run_is_checked_once(run, tmp_path):
     assert [each.rule for each in results.anomalies()] == ["one-vote"]
 
 
-def test_a_crash_of_the_check_is_a_gap(run):
+@pytest.mark.parametrize(("how", "code"), [(None, 3), ("fail", 3), ("report", 0)])
+def test_a_crash_of_the_check_leaves_the_run_unknown(run, how, code):
     run.checker.side_effect = KeyError("oops")
-    results = run.check()
-    assert results.exit_code == 0
-    assert "oops" in results.rules.gaps[0]
-    assert run.check(broken_rules="fail").exit_code == 3
+    results = run.check(broken_rules=how)
+    assert results.exit_code == code
+    assert "oops" in results.warnings[-1]
+
+
+def test_a_run_that_was_asked_to_record_is_unknown_without_a_record(run):
+    run.folder.messages.unlink()
+    edit_json(run.folder.spec, record_messages=True)
+    assert [run.check(broken_rules=how).exit_code for how in (None, "report")] == [3, 0]
 
 
 def test_a_damaged_record_is_a_gap(run):
@@ -120,13 +177,14 @@ def test_a_drafted_entry_accepts_one_rule_and_cause(run, tmp_path, own, other):
     assert not draft_entries(run.check(own, known=known))
 
 
-def test_a_breach_says_what_else_may_be_to_blame(run, monkeypatch):
+def test_a_breach_says_what_else_may_be_to_blame(run):
     found = (broken(), broken("safe-ts"), FORGOTTEN)
     assert not any(each.doubts() for each in run.check(*found).broken_rules())
     edit_json(run.folder.spec, client="tikv-client")
     assert [each.may_be_of_library for each in run.check(*found).broken_rules()] == [False, True, False]
-    monkeypatch.setattr(broken_rules, "beyond_assumptions", lambda _: True)
-    assert "exceeded" in run.check(broken()).only_reported()[0].explanation
+    assert run.check(broken("safe-ts")).exit_code == 3
+    edit_json(run.folder.spec, client_anomalies="fail")
+    assert run.check(broken("safe-ts")).exit_code == 1
 
 
 @pytest.mark.parametrize("how", ["report", "fail"])

@@ -14,6 +14,7 @@ from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
+from quorumquake.harness.check import assumptions
 from quorumquake.harness.check.findings import reported_findings
 from quorumquake.harness.check.known_file import draft_entries, read_known
 from quorumquake.harness.check.stored_run import read_results, read_spec
@@ -121,7 +122,9 @@ def copy_with(original, path, entries, leaks=None, **options):
 @pytest.mark.parametrize(
     ("entries", "how", "code"),
     [
-        (record(LEAK), None, 0),
+        (record(LEAK), None, 1),
+        (record(LEAK), "report", 0),
+        (record()[:4], None, 0),
         (record(LEAK), "fail", 1),
         (record(), "fail", 0),
         (record()[:4], "fail", 3),
@@ -129,20 +132,20 @@ def copy_with(original, path, entries, leaks=None, **options):
         (b"damaged\n", None, 0),
     ],
 )
-def test_a_leak_fails_a_run_only_on_request_and_rules_out_no_model(original, tmp_path, entries, how, code):
+def test_a_leak_fails_a_run_unless_it_is_only_reported_and_rules_out_no_model(original, tmp_path, entries, how, code):
     results = copy_with(original, tmp_path / "run", entries, leaks=how).results
     assert (results.exit_code, results.models) == (code, read_results(original).models)
     assert any("damaged" in each for each in results.warnings) == isinstance(entries, bytes)
 
 
-@pytest.mark.parametrize("how", [None, "fail"])
+@pytest.mark.parametrize("how", [None, "report", "fail"])
 @pytest.mark.parametrize(("version", "is_known"), [("8.1.2", True), ("8.5.2", False)])
 def test_a_kept_subscription_names_the_bug_of_its_release_and_still_counts(original, tmp_path, how, version, is_known):
     older = RunFolder(shutil.copytree(original.path, tmp_path / "older"))
     edit_json(older.spec, description={"stores": {"kv1": version, "kv2": version}})
     run = copy_with(older, tmp_path / "run", record({"feed-regions": 1}), leaks=how, only_new=True)
     (leak,) = [*run.results.anomalies(), *run.results.only_reported()]
-    assert (run.code, "resembles tikv#18245" in finding_sentence(leak)) == (how == "fail", is_known)
+    assert (run.code, "resembles tikv#18245" in finding_sentence(leak)) == (how != "report", is_known)
 
 
 @pytest.mark.parametrize(
@@ -164,21 +167,27 @@ def test_a_line_that_a_kill_has_cut_short_is_no_damage(original, tmp_path):
     assert copy_with(original, tmp_path / "run", content, leaks="fail").code == 1
 
 
+def test_a_leak_after_a_fault_that_tikv_need_not_survive_is_only_named(original, tmp_path, monkeypatch):
+    monkeypatch.setattr(assumptions, "faults_of", lambda _: [SimpleNamespace(kind="log-damage", start_ns=1)])
+    run = copy_with(original, tmp_path / "run", record(LEAK))
+    assert (run.code, [each.name for each in run.results.only_reported()]) == (0, ["leaked-snapshots"])
+
+
 def test_the_option_needs_a_new_cluster():
     with pytest.raises(UsageError, match="--leaks fail needs --cluster docker"):
         plan_run(make_spec("bank", leaks="fail"))
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("words", [[], ["--details"], ["--leaks", "fail"], ["--leaks", "fail", "--details"]])
+@pytest.mark.parametrize("words", [[], ["--details"], ["--leaks", "report"], ["--leaks", "report", "--details"]])
 def test_the_terminal_names_the_leak(original, tmp_path, capsys, words):
     folder = copy_with(original, tmp_path / "run", record(LEAK)).folder
-    assert invoke(["check", str(folder.path), *words]) == ("fail" in words)
+    assert invoke(["check", str(folder.path), *words]) == ("report" not in words)
     assert "keeps snapshots of RocksDB" in " ".join(capsys.readouterr().out.split())
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("how", [None, "fail"])
+@pytest.mark.parametrize("how", ["report", None])
 def test_the_report_and_the_bug_report_have_the_leak(original, tmp_path, monkeypatch, how):
     monkeypatch.delenv("QUORUMQUAKE_NO_FIGURES", raising=False)
     run = copy_with(original, tmp_path / "run", record(LEAK), leaks=how)
@@ -202,7 +211,7 @@ def test_a_drafted_entry_accepts_the_same_leak_and_no_other(original, tmp_path):
 
 
 def test_a_search_lists_a_leak_that_fails_nothing(original, tmp_path):
-    run = copy_with(original, tmp_path / "run", record(LEAK))
+    run = copy_with(original, tmp_path / "run", record(LEAK), leaks="report")
     tally = RoundsTally(1, None, {}, rounds=[summarise_run(RoundOrder(1, Recipe("bank", 1), 90, {}), run)])
     summary = summarise_search(tmp_path, tally, code_of_search(tally))
     (listed,) = (each.listed() for each in summary.findings)
@@ -215,7 +224,7 @@ def test_compare_shows_the_peaks_and_the_leaks_and_they_decide_nothing(original,
     codes = []
     copy_with(original, tmp_path / "a", record())
     for name, held in (("sound", {}), ("leaking", LEAK)):
-        copy_with(original, tmp_path / name, record(held))
+        copy_with(original, tmp_path / name, record(held), leaks="report")
         codes.append(invoke(["compare", str(tmp_path / "a"), str(tmp_path / name)]))
     said = " ".join(capsys.readouterr().out.split())
     assert "peak of memory 200 MB 200 MB" in said
@@ -230,9 +239,9 @@ def test_a_long_run_keeps_its_leaks(tmp_path):
     edit_json(folder.spec, cluster="docker", client="client-go")
     run = copy_with(folder, tmp_path / "run", record(LEAK))
     assert run.folder.is_long
-    assert [each.name for each in run.results.only_reported()] == ["leaked-snapshots"]
+    assert [each.name for each in run.results.anomalies()] == ["leaked-snapshots"]
 
 
 def test_a_gate_calls_a_leak_by_its_name(original, tmp_path):
-    (finding,) = reported_findings(copy_with(original, tmp_path / "run", record(LEAK)).results)
+    (finding,) = reported_findings(copy_with(original, tmp_path / "run", record(LEAK), leaks="report").results)
     assert reported_phrase(finding).startswith("leaked-snapshots")

@@ -28,6 +28,7 @@ MAY_READ = (
     "harness/features/payment_rate.py:PaymentRate.notes",
     # A stored run is checked.
     "harness/check/",
+    "harness/recorded_check.py:AdvisoryCheck.amend",
     "harness/other_systems/sql",
     "harness/features/deep/feature.py:Deep.amend",
     "harness/campaigns/compare.py:_test_of",

@@ -80,7 +80,8 @@ def options_of_round(order: RoundOrder) -> dict[str, Any]:
     recipe = order.recipe
     options = read_options({**recipe.options, "nemesis": recipe.nemeses}, RUN | SERVERS)
     options |= {name: value for name, value in order.without_rules().given.items() if name not in ADVISORY}
-    options["broken-rules"] = order.given.get("broken-rules", "report")  # programs have no other advisory check
+    if "broken-rules" in order.given:  # programs have no other advisory check
+        options["broken-rules"] = order.given["broken-rules"]
     options.pop("known", None)  # the order has its entries
     options.pop("no-keep-data", None)  # programs keep none
     return options | {"seed": recipe.seed, "time-limit": float(order.length_s), "without": recipe.without}
