@@ -108,7 +108,9 @@ def test_a_remote_engine_neither_builds_nor_pulls_the_missing_helper_image(exami
     assert (own or "docker build --tag quorumquake/helper:") in found[HELPER][1]
 
 
-@pytest.mark.parametrize(("words", "start"), [((), "v8.5.4 has "), (("--version", "nightly"), "may have ")])
+@pytest.mark.parametrize(
+    ("words", "start"), [(("--version", "v8.5.4"), "v8.5.4 has "), (("--version", "nightly"), "may have ")]
+)
 def test_it_counts_the_known_bugs_of_the_release_without_its_images(local_engine, examine, words, start):
     state, text = examine(*words)["known bugs"]
     assert (state, text.startswith(start), "serious" in text, text.endswith("v8.5.8")) == ("ok", True, True, True)
