@@ -28,6 +28,7 @@ from quorumquake.cluster.api import (
 from quorumquake.cluster.facilities import ClientProcesses, Facilities, facilities_of
 from quorumquake.cluster.hosts.tunnels import HandshakeGuard
 from quorumquake.cluster.proxy import Address, Proxy
+from quorumquake.harness.core.credentials import public_url, without_secrets, without_values
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.traces import TRACEPARENT, traceparent
@@ -37,12 +38,13 @@ T = TypeVar("T")
 
 
 class Request(msgspec.Struct, frozen=True):
-    """A request. ``body`` is sent as JSON unless it is None."""
+    """A request. ``body`` is sent as JSON unless it is None. ``line`` is its method and path without credentials."""
 
     method: str
     path: str
     headers: Mapping[str, str] = {}
     body: Any = None
+    line: str = ""
 
     def encode(self, client: httpx.AsyncClient) -> httpx.Request:
         """Return the request as ``client`` sends it. Simulated services get the same one."""
@@ -60,10 +62,15 @@ def _header(value: str) -> bytes:
 
 
 class Response(msgspec.Struct, frozen=True):
-    """The answer to a request."""
+    """The answer to a request. ``secrets`` are the credentials that it might repeat."""
 
     status: int
     body: bytes
+    secrets: tuple[str, ...] = ()
+
+    def start(self) -> str:
+        """Return the start of the body for a message, without credentials."""
+        return without_secrets(without_values(self.body.decode(errors="replace"), self.secrets)[:80])
 
 
 class NoAnswer(Exception):
@@ -143,13 +150,14 @@ class ServiceCluster:
 
     pd_addresses: tuple[str, ...] = ()  # the clients send HTTP requests, which needs no processes of their own
 
-    def __init__(self, target: str, service: Service, cluster: Cluster) -> None:
+    def __init__(self, target: str, service: Service, cluster: Cluster, credentials: Sequence[str] = ()) -> None:
         self.name = cluster.name
         self.deterministic = cluster.deterministic
         self.clock = cluster.clock
         self.faults = cluster.faults
         self.service = service
-        self._target = target
+        self._target = public_url(target)
+        self._credentials = credentials  # which the log of the service must not repeat
         self._cluster = cluster
 
     @property
@@ -208,7 +216,7 @@ class ServiceCluster:
         """Write the logs of the servers, and that of the service."""
         await self._cluster.save_logs(folder)
         if log := self.service.log():
-            _write(folder / "service.log", log)
+            _write(folder / "service.log", without_values(log, self._credentials))
 
     def describe(self) -> dict[str, Any]:
         """Return the description of the cluster, and which service ran above it."""
@@ -239,7 +247,7 @@ class RemoteService:
         try:
             await connection.send(Request("GET", "/", {TRACEPARENT: traceparent(secrets.token_hex(16), 0)}))
         except NoAnswer as error:
-            raise EnvironmentFailure(f"the service at {self._url} does not answer: {error.word}") from None
+            raise EnvironmentFailure(f"the service at {public_url(self._url)} does not answer: {error.word}") from None
         finally:
             await connection.close()
         if self.proxy is not None:
@@ -297,7 +305,10 @@ class RemoteConnection:
             raise NoAnswer(REFUSED, definite=True) from None
         except httpx.TransportError:
             raise NoAnswer(BROKEN) from None
-        return Response(found.status_code, found.content)
+        url = self._client.base_url
+        basic = encoded.headers.get("Authorization", "").split()[1:]  # httpx has made it from the URL
+        of_url = (url.password or url.username, *basic) if url.userinfo else ()
+        return Response(found.status_code, found.content, of_url)
 
     async def close(self) -> None:
         """Close the connection."""

@@ -10,6 +10,7 @@ import msgspec
 from quorumquake.checkers.seen import SeenAccount, records_of
 from quorumquake.checkers.txn.explain import micro_op_text
 from quorumquake.harness.config.option_types import is_trace_url
+from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.op import Op, is_txn, label_of
 from quorumquake.harness.core.selects import SELECT, kind_words
 from quorumquake.harness.core.text import ELLIPSIS, instant, period, printable
@@ -39,7 +40,7 @@ class Traces(NamedTuple):
     def of_run(spec: Mapping[str, Any]) -> Traces:
         """Read the trace seed and the trace URL from the content of ``spec.json``, which may be hostile."""
         seed = spec.get(TRACE_SEED)
-        url = spec.get("trace_url")
+        url = public_value("trace-url", spec.get("trace_url"))
         return Traces(seed if isinstance(seed, str) else "", url if is_trace_url(url) else "")
 
     def find(self, invocation: Op, completion: Op | None) -> TraceLink | None:

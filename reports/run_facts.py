@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from quorumquake.harness.config.cluster_choice import SIMULATED, parse_cluster
 from quorumquake.harness.config.options import RUN, SERVERS
+from quorumquake.harness.config.public_options import public_spec
 from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
@@ -25,7 +26,7 @@ _MODES: Final = ("commit", "read-from", "staleness")
 
 def run_facts(folder: RunFolder) -> dict[str, str]:
     """Return the facts for a report's header by name: date, cluster, versions, client and so on, if known."""
-    spec = read_if_sound(folder.spec, dict[str, Any]) or {}
+    spec = public_spec(read_if_sound(folder.spec, dict[str, Any]) or {})
     about = _table(spec.get("description"))
     versions = _table(spec.get("versions"))
     simulated = about.get("kind") == "simulated"
@@ -117,6 +118,7 @@ def applied_settings(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
     ``spec`` is the content of ``spec.json`` of any release. Options without effect, such as ``nodes`` in Docker, are
     left out.
     """
+    spec = public_spec(spec)
     values = {**spec, **_table(spec.get("docker"))}
     values["topology"] = _table(values.get("topology")).get("file")  # the description has what became of it
     idle = _idle_options(spec)
@@ -135,7 +137,7 @@ def applied_settings(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
 
 def applied_command(spec: Mapping[str, Any]) -> str:
     """Return the command that repeats the run, without options that had no effect and that it does not need."""
-    command = str(spec.get("command") or "")
+    command = str(public_spec(spec).get("command") or "")
     for name in _idle_options(spec):
         option = _OPTIONS[name]
         usual = option.off if option.default is None else option.read(option.default)

@@ -13,6 +13,7 @@ from quorumquake.checkers.service.gateway import find_forged, find_overload
 from quorumquake.checkers.service.money import find_wrong_balances
 from quorumquake.checkers.service.outcomes import OUTCOME, outcome_of
 from quorumquake.cluster.service import SERVICE
+from quorumquake.harness.config.public_mapping import secrets_in
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import clients, deferred, fill, phases, repeat, time_limit, until_ok
 from quorumquake.harness.core.interfaces import PENDING, Checker, Context, Generator, Pending, WorkloadOption
@@ -51,6 +52,7 @@ class Http(TxnWorkload):
         if options["mapping"] == NO_MAPPING:
             raise UsageError("the workload http needs --mapping FILE, which says how to use the service")
         self.service = read_mapping(options["mapping"])
+        self._secrets = secrets_in(options["mapping"])
         self.trace_seed = ""  # the harness sets it before a run
         self._limits: deque[int] = deque()  # to be set next
         between = "-" if self.service.status else "/"  # its path may have the key as one segment
@@ -80,13 +82,13 @@ class Http(TxnWorkload):
         try:
             balances = service.read.find(answer)
         except ValueError as error:
-            raise UsageError(f"[read] of the mapping: the answer to {service.read.request} {error}") from None
+            raise UsageError(f"[read] of the mapping: the answer to {service.read.line} {error}") from None
         if missing := [account for account in service.accounts if account not in balances]:
-            raise UsageError(f"[read] of the mapping: {service.read.request} returns no account {missing[0]!r}")
+            raise UsageError(f"[read] of the mapping: {service.read.line} returns no account {missing[0]!r}")
 
     def client(self, store: Any) -> HttpClient:  # pyright: ignore[reportIncompatibleMethodOverride]
         """Make the client of one process."""
-        return HttpClient(store, self.service, self._pending, self.trace_seed)
+        return HttpClient(store, self.service, self._pending, self.trace_seed, self._secrets)
 
     def next_write(self, draw: Stream) -> tuple[str, dict[str, Any]]:
         """Draw a transfer; seldom one with forged credentials, or a change of the service's rate limit."""

@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 from quorumquake.cluster.tikv.layout import DATA, FOLDER, KV_PORT, KV_STATUS_PORT, PD_CLIENT_PORT, PD_PEER_PORT
 from quorumquake.cluster.tikv.settings import Table, each_setting
 from quorumquake.harness.config.toml_file import toml_value
+from quorumquake.harness.core.credentials import is_secret_name
 
 # The key is no secret. It lies in the server's volume, so it survives an upgrade and is part of the kept data.
 MASTER_KEY_FILE: Final = f"{FOLDER}/master.key"
@@ -27,6 +28,7 @@ _QUIET_LEVELS: Final = ("warn", "warning", "error", "dpanic", "panic", "fatal", 
 _HOST_PORT: Final = r"(?:(?!\d+:)[\w.-]+|\[[\da-fA-F:]+\]):\d+"  # not 03:00
 _ADDRESS: Final = re.compile(rf"[a-zA-Z][\w+.-]*://.*|(?:[^\s@]+@)?{_HOST_PORT}(?:/.*)?")
 _OUTSIDE: Final = "a test cluster must not contact an outside service"
+_NO_CREDENTIALS: Final = "logs and kept data must hold no credential"
 _OUR_NODES: Final = "the harness chooses the names, addresses and data folders of its nodes"
 
 # Takes a key, its value and all settings. Returns the value that the server gets; None removes the key.
@@ -53,7 +55,7 @@ class Change(NamedTuple):
     def describe(self) -> str:
         """Return the key with both values, but without a value of the user that may have secrets or hosts."""
         new = "is unset" if self.new is None else f"= {toml_value(self.new)}"
-        is_private = self.key.startswith("security.") or self.why in (_OUTSIDE, _OUR_NODES)
+        is_private = self.key.startswith("security.") or self.why in (_OUTSIDE, _OUR_NODES, _NO_CREDENTIALS)
         old = "your value" if is_private else toml_value(self.old)
         return f"{self.key} {new} instead of {old}"
 
@@ -199,16 +201,18 @@ def fit_settings(role: str, given: dict[str, Any]) -> Fitted:
                     del table[name]
                 else:
                     table[name] = new
-    changes += _unset_other_addresses(settings, ruled)
+    changes += _unset_private_values(settings, ruled)
     return Fitted(settings, changes)
 
 
-def _unset_other_addresses(table: dict[str, Any], ruled: set[tuple[int, str]], prefix: str = "") -> list[Change]:
-    """Unset each URL or ``HOST:PORT`` that no rule has seen, because a later release may use it."""
+def _unset_private_values(table: dict[str, Any], ruled: set[tuple[int, str]], prefix: str = "") -> list[Change]:
+    """Unset each credential, and each URL or ``HOST:PORT`` without a rule, which a later release may use."""
     changes: list[Change] = []
     for name, value in list(table.items()):
         if isinstance(value, dict):
-            changes += _unset_other_addresses(value, ruled, f"{prefix}{name}.")
+            changes += _unset_private_values(value, ruled, f"{prefix}{name}.")
+        elif isinstance(value, str) and value and is_secret_name(name):
+            changes.append(Change(f"{prefix}{name}", table.pop(name), None, _NO_CREDENTIALS))
         elif (id(table), name) not in ruled and _has_address(value):
             changes.append(Change(f"{prefix}{name}", table.pop(name), None, _OUTSIDE))
     return changes

@@ -109,7 +109,9 @@ class StoreSetup:
         """Return the configuration file of a server. A store also gets the ``labels``."""
         settings, changes = self._fitted[role]
         on_top = [*self.added(), *self.varied(), *as_lines({"server.labels": labels} if labels else {})]
-        return config_of(self._options, role, on_top, settings if changes else None)
+        config = config_of(self._options, role, on_top, settings if changes else None)
+        has_comments = self._options.files_of(role) and b"#" in config  # they may have credentials
+        return config_of(self._options, role, on_top, settings) if has_comments else config
 
     def files(self, role: str) -> dict[str, bytes]:
         """Return the other files that a server needs before it starts, by their paths."""

@@ -17,6 +17,7 @@ from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.release_bugs import Build, only_in
@@ -36,7 +37,7 @@ from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
 from quorumquake.reports.run_facts import merged_facts, run_facts
 from quorumquake.reports.statistics import measure, overview, recoveries
 from quorumquake.reports.upgrade import steps_in
-from quorumquake.workloads.parts.registry import workload_class
+from quorumquake.workloads.parts.registry import harmless_options, workload_class
 
 # Options that may differ: they name the release, or do not change what a run does.
 FREE: Final = frozenset(
@@ -175,6 +176,7 @@ def _test_of(spec: RunSpec, *, names_upgrade: bool) -> str:
     """Name the test: the workload with the options that were changed, the faults, and whether there was an upgrade."""
     usual = {option.name: option.default for option in workload_class(spec.workload).OPTIONS}
     changed = {name: value for name, value in spec.workload_options.items() if value != usual.get(name)}
+    changed = public_value("workload-opt", changed, harmless_options(spec.workload))
     options = [f"{name}={value}" for name, value in changed.items() if "\n" not in str(value)]  # not whole files
     upgrade = "; upgrade" if len(spec.releases) > 1 and names_upgrade else ""
     faults = expand([*spec.nemesis, *spec.left_out], {}) if spec.left_out else spec.nemesis  # whatever the seed chose

@@ -19,6 +19,7 @@ from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.library_facts import BeyondDriver
 from quorumquake.harness.config.option_table import DOCKER
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.public_options import public_options
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name, worst_code
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count, either, upper_first
@@ -89,7 +90,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
             page = folder / REPORT
             runs = [each.folder for found in outcomes.values() for each in found if each.folder]
             facts = merged_facts(run_facts(RunFolder(Path(run))) for run in runs) | run_facts(RunFolder(folder))
-            options = {name: common[name] for name in common if name not in ("seed", "out", *facts)}
+            options = public_options({name: common[name] for name in common if name not in ("seed", "out", *facts)})
             write_whole(page, render_guarantees(list(rows.values()), seed, options, facts).encode())
             write_whole(folder / "guarantees.json", msgspec.json.encode(list(rows.values())))
     done = [outcome for each in outcomes.values() for outcome in each]

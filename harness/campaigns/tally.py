@@ -15,6 +15,8 @@ from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_table import Option
 from quorumquake.harness.config.options import RUN, RUNNING_CODE, SERVERS
+from quorumquake.harness.config.public_options import public_options
+from quorumquake.harness.core.credentials import REMOVED
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.run_folder import (
     FUZZ_RESULT,
@@ -103,7 +105,7 @@ def read_tally(folder: Path, type_: type[T]) -> T:
 
 def write_tally(folder: Path, tally: Tally) -> None:
     """Write the tally atomically into the folder of its search. Raises EnvironmentFailure."""
-    RunFolder.write_json(folder / TALLY, tally)
+    RunFolder.write_json(folder / TALLY, msgspec.structs.replace(tally, given=public_options(tally.given)))
 
 
 def with_release(given: Mapping[str, Any], release: str = SERVERS["version"].default) -> dict[str, Any]:
@@ -134,12 +136,15 @@ def continued(
         raise UsageError(
             f"the search in {folder} had a running cluster, which a folder cannot name: give --cluster again"
         )
-    before = {**tally.given, "seed": tally.seed}
-    differing = [f"--{name}" for name in (*fixed, "seed") if name in typed and typed[name] != before.get(name)]
+    if REMOVED in str(tally.given.get("workload-opt")) and "workload-opt" not in typed:
+        raise UsageError(f"the search in {folder} was saved without a credential: give each --workload-opt again")
+    before, now = public_options({**tally.given, "seed": tally.seed}), public_options(typed)
+    differing = [f"--{name}" for name in (*fixed, "seed") if name in now and now[name] != before.get(name)]
     if workload not in (None, tally.workload):
         differing.append(f"the workload {workload}")
     if differing:
         raise UsageError(f"{differing[0]} differs from the search in {folder}: omit it, or begin a new search")
+    tally.given |= {name: typed[name] for name in tally.given if name in typed}  # with their credentials
     return tally
 
 

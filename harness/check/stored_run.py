@@ -13,13 +13,14 @@ import msgspec
 from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.config.options import UNNAMED_HOSTS, RunSpec
+from quorumquake.harness.config.public_options import public_spec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.traces import TRACE_SEED
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, read_regular
 from quorumquake.harness.outcomes.older_sentences import with_facts
 from quorumquake.harness.system.version import own_version
-from quorumquake.workloads.parts.registry import source_folder, use_source_folder
+from quorumquake.workloads.parts.registry import harmless_options, source_folder, use_source_folder
 
 # The newest ``schema_version`` of run folders, which only those with epochs have. docs/compatibility.md lists them.
 FORMAT: Final = 2
@@ -63,7 +64,7 @@ def read_results(folder: RunFolder) -> Results:
 
 
 def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: str = "") -> None:
-    """Write ``spec.json``: the spec, and the versions of everything that took part in the run."""
+    """Write ``spec.json``: the spec without credentials, and the versions of everything that took part."""
     replay = shlex.join(["quorumquake", "replay", str(folder.path), *spec.replay_options()])
     content = {
         "schema_version": FORMAT if folder.is_long else 1,
@@ -79,4 +80,4 @@ def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: s
         "workload_folder": source_folder(spec.workload),
         **({TRACE_SEED: trace_seed} if trace_seed else {}),
     }
-    folder.write_json(folder.spec, content)
+    folder.write_json(folder.spec, public_spec(content, harmless_options(spec.workload)))

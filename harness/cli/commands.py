@@ -52,6 +52,7 @@ from quorumquake.harness.history.run_folder import SPEC, RunFolder
 from quorumquake.harness.outcomes.drill import DRILL_RESULT
 from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.credentials import with_typed_credentials
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
@@ -277,7 +278,7 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
     Raises:
         UsageError: an option has no effect on the cluster of the run, or a file is wrong.
     """
-    spec = read_spec(folder)
+    spec = with_typed_credentials(read_spec(folder), typed)
     for name, option in (CERTIFICATES | CLIENT).items():
         if name in typed and not option.applies(spec.cluster_choice):
             raise UsageError(f"--{name} is for a run with {option.needs}")
@@ -322,6 +323,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
             f"{target} is a search, which shrinks its programs itself: use `{report}`, or name the folder of one run"
         )
     spec = _read_aloud(target, typed).spec if target.suffix == ".toml" else read_spec(RunFolder.open(target))
+    spec = with_typed_credentials(spec, typed)
     if not spec.simulated:
         if target.suffix == ".toml":
             raise UsageError(f"{target} is for a real cluster: run it until it fails, and shrink the run's folder")

@@ -42,6 +42,7 @@ from quorumquake.harness.config.options import (
     ADVISORY,
     CERTIFICATES,
     CLIENT,
+    CREDENTIALS,
     HOSTS,
     KEPT_DATA,
     KNOWN,
@@ -57,6 +58,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 # The options of a run that `explore` takes; it varies the others, and some of these if they are not given.
 VARIED: Final = (*FIXED_IN_SIMULATION, "seed", "out")
 
+_CREDENTIALS_OF_RUN: Final = {name: option.with_default("that of the run") for name, option in CREDENTIALS.items()}
 _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
 _DOCTOR_CLUSTER: Final = {
     "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
@@ -378,19 +380,20 @@ def report(**options: Any) -> ExitCode:
 
 
 @cli.command()
-@click.argument("target", metavar="RUN")
+@click.argument("folder", metavar="RUN")
 @takes(
     {"known": RUN["known"].with_default("those of the run"), "out": RUN["out"].with_default("that of the run")},
     {name: option.with_default("that of the run") for name, option in CERTIFICATES.items()},
     CLIENT | {"client": RUN["client"].with_default("that of the run")},
     HOSTS,
     KUBERNETES,
+    _CREDENTIALS_OF_RUN,
     _TRACES_OF_RUN,
     DETAILED_OUTPUT,
 )
-def replay(**options: Any) -> ExitCode:
+def replay(folder: str, **options: Any) -> ExitCode:
     """Repeat a run and compare the histories."""
-    return load("cli.commands").replay(**options)
+    return load("cli.commands").replay(folder, **options)
 
 
 @cli.command()
@@ -405,21 +408,22 @@ def known(**options: Any) -> ExitCode:
 
 
 @cli.command(cls=GroupedCommand)
-@click.argument("target", metavar="RUN_OR_SCENARIO", type=click.Path(path_type=Path))
+@click.argument("source", metavar="RUN_OR_SCENARIO", type=click.Path(path_type=Path))
 @takes(
     {"out": RUN["out"].with_default("that of the run, or runs/ for a scenario")},
+    _CREDENTIALS_OF_RUN,
     _TRACES_OF_RUN,
     DETAILED_OUTPUT,
     ONLY_FOR_REAL_RUNS,
 )
 @output_file_option("--save-scenario", "Save the shortest run as a scenario.")
-def shrink(**given: Any) -> ExitCode:
+def shrink(source: Path, **given: Any) -> ExitCode:
     """Find the shortest run that still has the anomaly.
 
     A simulated run loses as many faults, operations and clients as possible. A run on a real TiKV is repeated on new
     clusters in Docker, with fewer kinds of faults and simpler options; the result says how often that scenario failed.
     """
-    return load("cli.commands").shrink(**given)
+    return load("cli.commands").shrink(source, **given)
 
 
 @cli.command("bug-report")

@@ -86,6 +86,6 @@ def checked_cluster(text: str) -> str:
         ValueError: it has none of the ``CLUSTER_FORMS``.
     """
     choice = parse_cluster(text)
-    if choice.kind == "unknown":
+    if choice.kind == "unknown" or ("@" in text and not choice.sql):  # only a database takes a user
         raise ValueError
     return take_password(text) if choice.sql else text

@@ -17,6 +17,7 @@ from quorumquake.harness.config.option_types import (
     NONE,
     OptionType,
 )
+from quorumquake.harness.config.public_options import public_value
 
 # What an option may need.
 SIM: Final = "--cluster sim"
@@ -71,7 +72,8 @@ class Option:
         return not self.needs or has[self.needs]
 
     def words(self, value: Any) -> list[str]:
-        """The option with this value, as words of a command line."""
+        """The option with this value, as words of a command line, without credentials."""
+        value = public_value(self.name, value)
         if value is None or value is False or value == "":
             return []
         if value is True:

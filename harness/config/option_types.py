@@ -172,7 +172,7 @@ def _round_trips(value: Any) -> str:
 
 
 def _scheduler(value: str) -> str:
-    if value and not re.fullmatch(r"(tcp|tls)://[^/\s]+:\d{1,5}", value):
+    if value and not re.fullmatch(r"(tcp|tls)://[^/\s@]+:\d{1,5}", value):
         raise ValueError
     return value
 
@@ -272,7 +272,7 @@ VALUE: Final = OptionType("VALUE", "a number, a text or nil", _value)
 FILE: Final = OptionType("FILE", "the path of an existing file", _file)
 KEY_FILE: Final = FILE._replace(is_secret=True)  # the user may have given its content
 FOLDER: Final = OptionType("DIR", "the path of a folder", _folder)
-COMMAND: Final = OptionType("COMMAND", "a program with its arguments, quoted as in a shell", _command)
+COMMAND: Final = OptionType("COMMAND", "a program with its arguments, quoted as in a shell", _command, is_secret=True)
 NAMES: Final = OptionType("a,b", "names separated by commas, or none", _names)
 PAIRS: Final = OptionType("NAME=VALUE", "NAME=VALUE", _pairs)
 COLUMNS: Final = OptionType("start=NAME,...", "names such as start=Begin,end=Finish", _columns)
@@ -306,8 +306,10 @@ JOB_COUNT: Final = OptionType(
     f"a whole number from 1 to {MOST_JOBS}, or auto",
     lambda value: AUTO_JOBS if value == "auto" else _within(int(str(value)), 1, MOST_JOBS),
 )
-SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:8786", _scheduler)
-TRACE_URL: Final = OptionType("TEMPLATE", f"an http or https URL that contains {PLACEHOLDER}", _trace_url)
-TARGET: Final = OptionType("URL|asgi:MODULE:APP", "http://HOST:PORT or asgi:MODULE:APP", _target)
+SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:8786", _scheduler, is_secret=True)
+TRACE_URL: Final = OptionType(
+    "TEMPLATE", f"an http or https URL that contains {PLACEHOLDER}", _trace_url, is_secret=True
+)
+TARGET: Final = OptionType("URL|asgi:MODULE:APP", "http://HOST:PORT or asgi:MODULE:APP", _target, is_secret=True)
 REPORT_OR_FAIL: Final = choice("report", "fail")  # an option of a run with this type belongs to an advisory check
 PRELUDE: Final = OptionType("STEPS", "steps such as cut:async,up:5s,split, or none", _prelude)

@@ -524,6 +524,7 @@ OUTPUT: Final = options_of(Output)
 ADVISORY: Final = {name: each for name, each in RUN.items() if each.type is REPORT_OR_FAIL}
 OUT: Final = {"out": RUN["out"]}
 KEPT_DATA: Final = {"no-keep-data": RUN["no-keep-data"]}
+CREDENTIALS: Final = {name: RUN[name] for name in ("target", "mapping", "workload-opt")}  # a run stores only a part
 TRACES: Final = {"trace-url": RUN["trace-url"]}
 HOSTS: Final = {"hosts": RUN["hosts"]}
 UNNAMED_HOSTS: Final = "FILE"  # ``hosts`` of a stored run: only the user may name the file

@@ -69,6 +69,7 @@ class RegionsNotReady(EnvironmentFailure):
 def _without_passwords(text: str) -> str:
     """Hide the passwords of URLs. A message may quote one that was given in the wrong place."""
     text = re.sub(r"((?:pass(?:word|wd)?|pwd|secret|token)=)[^&\s]+", r"\1***", text, flags=re.IGNORECASE)
+    text = re.sub(r"(https?://)[^\s:/@]+@", r"\1***@", text)  # a token in the place of the user
     return re.sub(r"(:/+[^\s:/@]*:)\S*@", r"\1***@", text)
 
 

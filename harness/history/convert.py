@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.harness.core.credentials import public_op
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import LINE
 from quorumquake.harness.core.op import Op
@@ -71,7 +72,7 @@ def _write(ops: Iterator[Op], name: str, target: str, line_of: Callable[[Op], by
         count = 0
         for op in ops:
             try:
-                write(_readable(line_of(op)))
+                write(_readable(line_of(public_op(op))))
             except (ValueError, TypeError, OverflowError, RecursionError) as error:
                 raise UsageError(f"cannot write operation {op.index} of {name}: {error}") from None
             count += 1

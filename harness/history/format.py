@@ -19,6 +19,7 @@ import msgspec
 import numpy as np
 
 from quorumquake.harness.core.arrays import Integers
+from quorumquake.harness.core.credentials import public_op
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import DIGITS
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
@@ -211,7 +212,7 @@ class JsonLines:
     def op(self, text: bytes, index: int) -> Op:
         """Decode one JSON line into an operation."""
         del index
-        return _DECODER.decode(text)
+        return public_op(_DECODER.decode(text))
 
     def lead(self, text: bytes) -> int:
         """Return the number of blank bytes at the start of ``text``."""

@@ -10,6 +10,8 @@ from quorumquake.cluster.service import SERVICE, RemoteService, ServiceCluster
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.config.option_types import ASGI
 from quorumquake.harness.config.options import RunOptions
+from quorumquake.harness.config.public_mapping import secrets_in
+from quorumquake.harness.config.public_options import MAPPING
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
@@ -49,7 +51,8 @@ class HttpService(SystemUnderTest):
         from quorumquake.cluster.sim.service import SimService  # noqa: PLC0415 (slow, and only needed here)
 
         streams = Streams(options.seed).below("service")
-        return ServiceCluster(target, SimService(target.removeprefix(ASGI), cluster, streams), cluster)
+        service = SimService(target.removeprefix(ASGI), cluster, streams)
+        return ServiceCluster(target, service, cluster, secrets_in(options.workload_options.get(MAPPING, "")))
 
     def start_traces(self, options: RunOptions, workload: Workload, run_id: str) -> str:
         if not isinstance(workload, Http) or workload.service.has_header(TRACEPARENT):

@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from quorumquake.harness.core.credentials import without_queries
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import CRASHES, Finding
 from quorumquake.harness.core.known import quoted_line
@@ -48,7 +49,12 @@ def is_older(path: Path) -> bool:
 
 
 def with_facts(results: Results, path: Path) -> Results:
-    """Return the results that were read from ``path``. If they are older, their anomalies get facts."""
+    """Return the results that were read from ``path``. If they are older, their anomalies get facts.
+
+    Older notes may also quote the query of an HTTP request, which can have a credential.
+    """
+    for verdict in results.verdicts:
+        verdict.note = without_queries(verdict.note)
     if not is_older(path):
         return results
     verdicts = [replace(each, anomalies=list(map(_with_facts, each.anomalies))) for each in results.verdicts]

@@ -9,6 +9,7 @@ import msgspec
 
 from quorumquake.cluster.tikv.clients.library import CLIENT_RUST, Driver, find_driver
 from quorumquake.harness.config.options import RUN, RUNNING_CODE, RunOptions
+from quorumquake.harness.core.credentials import REMOVED
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.reports.console import say
 
@@ -33,6 +34,8 @@ def driver_of(options: RunOptions, *, may_remember: bool = False) -> Driver | No
                 f"--{name} runs code, so it cannot come from a file or a stored run: give --{name} {value} yourself, "
                 "or choose a library with --client"
             )
+    if REMOVED in options.driver:
+        raise UsageError(f"--driver has {REMOVED} in the place of an argument: give the whole command again")
     option = f"--{min(given)}" if given else f"--client {CLIENT_RUST}"
     if not options.uses_library:
         raise UsageError(f"{option} needs a real TiKV, and no --target")

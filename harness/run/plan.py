@@ -43,6 +43,7 @@ from quorumquake.harness.run.asked import read_asked_run
 from quorumquake.harness.run.auto_rate import ChosenLoad, choose_load
 from quorumquake.harness.run.chosen_driver import driver_of
 from quorumquake.harness.run.clusters import make_cluster, missing_capability
+from quorumquake.harness.run.credentials import with_credentials
 from quorumquake.harness.run.fault_planning import (
     choose_faults,
     fit_faults,
@@ -96,6 +97,7 @@ def plan_run(spec: RunSpec) -> Plan:
         UsageError: the options do not fit together.
         EnvironmentFailure: the cluster cannot have one of the faults, or does not answer.
     """
+    spec = with_credentials(spec)
     driver = driver_of(spec)
     spec = dataclasses.replace(spec, library=driver.facts if driver else None)
     run_id = "sim" if spec.simulated else secrets.token_hex(6)

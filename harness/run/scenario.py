@@ -19,7 +19,9 @@ from quorumquake.harness.config.deployment import Deployment
 from quorumquake.harness.config.given_options import cluster_in, read_options
 from quorumquake.harness.config.option_types import DURATION, MOMENT, choice, whole_number
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
+from quorumquake.harness.config.public_options import MAPPING, public_value
 from quorumquake.harness.config.toml_file import read_toml, toml_value
+from quorumquake.harness.core.credentials import REMOVED
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.op import INVOKE, Op
@@ -34,7 +36,7 @@ from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS, names_of
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.workloads.parts.modes import MIXED_COMMITS
-from quorumquake.workloads.parts.registry import make_workload
+from quorumquake.workloads.parts.registry import harmless_options, make_workload
 
 FORMAT: Final = 1
 # The list of faults replaces the first three. A scenario does not depend on the folder where it was recorded.
@@ -58,7 +60,7 @@ _MODES: Final = {
     "read_from": choice(*get_args(ReadFrom)),
     "staleness_ms": whole_number(0),
 }
-_KEYS: Final = ("scenario", "recorded", "workload", "operations", "faults")  # besides the options
+_KEYS: Final = ("scenario", "recorded", "workload", "operations", "faults", MAPPING)  # besides the options
 
 
 class Recorded(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -117,11 +119,13 @@ def scenario_text(scenario: Scenario) -> str:
     lines += ["", f"workload = {toml_value(spec.workload)}"]
     for name, option in _OPTIONS.items():
         if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
-            value = getattr(holder, option.field)
+            value = public_value(name, getattr(holder, option.field), harmless_options(spec.workload))
             if isinstance(value, Deployment):
                 lines += _deployment_lines(value)
             elif value is not None and value is not False and value not in ("", {}):
                 lines.append(f"{name} = {toml_value(_time(value * SECOND) if option.type is DURATION else value)}")
+    if spec.mapping and REMOVED in public_value("workload-opt", spec.workload_options).get(MAPPING, ""):
+        lines.append(f"{MAPPING} = {toml_value(spec.mapping)}  # has the values that are {REMOVED} here")
     if spec.operations is not None:
         lines += ["", _list("operations", map(_operation_table, spec.operations))]
     lines += ["", _list("faults", map(_fault_table, spec.faults or ()))]
@@ -196,6 +200,7 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     return Scenario(
         dataclasses.replace(
             spec,
+            mapping=spec.mapping or str(content.get(MAPPING, "")),
             faults=_read_faults(_tables(content, "faults", where), spec.time_limit_ns, where),
             operations=None if operations is None else _read_operations(operations, spec, where),
         ),

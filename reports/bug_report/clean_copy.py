@@ -14,6 +14,8 @@ from typing import Any, BinaryIO, Final
 import msgspec
 
 from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, RUN, RUNNING_CODE, TRACES, RunSpec
+from quorumquake.harness.config.public_options import public_spec
+from quorumquake.harness.core.credentials import lines_without_secrets, without_secrets
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.leaders import LEADERS
@@ -22,7 +24,7 @@ from quorumquake.harness.core.record import BinaryRecord, Record
 from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
 from quorumquake.harness.history.run_folder import REQUESTS, SCENARIO, RunFolder, read_regular
 from quorumquake.harness.outcomes.real_shrink import SHRUNK
-from quorumquake.reports.bug_report.redaction import lines_without_secrets, without_cluster_details, without_secrets
+from quorumquake.reports.bug_report.redaction import without_cluster_details
 
 SHRUNK_SCENARIO: Final = "shrunk.toml"
 
@@ -150,7 +152,7 @@ class CleanCopy:
         return self._public(entry | dict.fromkeys(values)) | values
 
     def _clean_spec(self, path: Path, out: BinaryIO) -> None:
-        content = msgspec.json.decode(read_regular(path), type=dict[str, Any])
+        content = public_spec(msgspec.json.decode(read_regular(path), type=dict[str, Any]))
         placeholders = {RUN[name].field: word for name, word in _OF_ACCESS.items() if content.get(RUN[name].field)}
         content |= placeholders | {"trace_url": "", "known": "", "out": RUN["out"].default, "workload_folder": ""}
         spec = RunSpec.of(content)

@@ -12,6 +12,7 @@ from quorumquake.checkers.requests.judge import OF_OTHER
 from quorumquake.checkers.store.programs import CRASH, STUCK
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import CERTIFICATES, RUN
+from quorumquake.harness.core.credentials import REMOVED, without_secrets
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.outcomes.fuzz import FuzzResult
@@ -19,7 +20,7 @@ from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.reports.bug_report.facts import Servers, expectation, named_lines, setting_lines, title_start
 from quorumquake.reports.bug_report.known_bugs import known_sentences
 from quorumquake.reports.bug_report.markdown import IssueFacts
-from quorumquake.reports.bug_report.redaction import HIDDEN_CRASH, REMOVED, without_secrets
+from quorumquake.reports.bug_report.redaction import HIDDEN_CRASH
 from quorumquake.reports.bug_report.steps import program_notes
 from quorumquake.reports.bug_report.trackers import TIKV, Tracker, library_tracker, server_tracker
 from quorumquake.reports.fuzz import setting_of, step_table

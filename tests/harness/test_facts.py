@@ -16,6 +16,7 @@ from quorumquake.checkers.run.settling import find_stuck_locks
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import recognise_anomaly
 from quorumquake.harness.check.findings import finding_of
+from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.mistakes import Mistake
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, SETTLE, Op
@@ -24,7 +25,7 @@ from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly, Results, 
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.reports.bug_report.redaction import without_cluster_details, without_secrets
+from quorumquake.reports.bug_report.redaction import without_cluster_details
 from quorumquake.reports.operations import Traces
 from quorumquake.reports.proofs import show_anomalies
 from quorumquake.reports.run_warnings import warnings_of

@@ -38,10 +38,16 @@ class HttpClient:
         service: how to use it.
         pending: gets the values of accepted transfers whose outcome is not known, by their keys.
         trace_seed: see ``harness.core.traces``; empty: requests get no ``traceparent``.
+        secrets: the credentials in the mapping, which no message may quote from an answer.
     """
 
     def __init__(
-        self, connection: Connection, service: PaymentService, pending: dict[str, Any], trace_seed: str = ""
+        self,
+        connection: Connection,
+        service: PaymentService,
+        pending: dict[str, Any],
+        trace_seed: str = "",
+        secrets: tuple[str, ...] = (),
     ) -> None:
         self._connection = connection
         self._service = service
@@ -49,6 +55,7 @@ class HttpClient:
         self._notes: dict[str, Any] = {}
         self._began = 0
         self._trace_seed = trace_seed
+        self._secrets = secrets
         self._trace = ""
         self._sent = 0  # requests of this client
 
@@ -82,7 +89,7 @@ class HttpClient:
                 outcome = self._service.transfer.outcome(answer.status)
                 if 200 <= answer.status < 300 or outcome == "done":
                     return answer
-                problem = f"was answered with {answer.status} {answer.body[:80].decode(errors='replace')}"
+                problem = f"was answered with {answer.status} {answer.start()}"
                 if outcome == "busy" and is_repeated and step == "setup":
                     return answer  # the request without an answer has opened the account
                 may_change = outcome == "unknown" or (outcome == "busy" and is_repeated)
@@ -90,8 +97,8 @@ class HttpClient:
                     break
             await self._pause(RETRY_S)
         else:
-            raise EnvironmentFailure(f"{request.method} {request.path} {problem}, {SETUP_ATTEMPTS} times")
-        raise UsageError(f"[{step}] of the mapping: {request.method} {request.path} {problem}")
+            raise EnvironmentFailure(f"{request.line} {problem}, {SETUP_ATTEMPTS} times")
+        raise UsageError(f"[{step}] of the mapping: {request.line} {problem}")
 
     async def await_outcome(self, value: Mapping[str, Any], answer: Response) -> None:
         """Wait until the transfer of the set-up has happened or was declined, if the service has only accepted it.
@@ -160,7 +167,7 @@ class HttpClient:
         try:
             accepted = {**value, "id": status.find_id(answer)}
         except ValueError as error:
-            return INFO, value, [PENDING, f"the answer to {self._service.transfer.request} {error}"]
+            return INFO, value, [PENDING, f"the answer to {self._service.transfer.line} {error}"]
         self._pending[value["key"]] = accepted
         pause = FIRST_QUESTION_S
         while True:
@@ -190,7 +197,7 @@ class HttpClient:
         status = self._service.status
         assert status
         request = status.fill(value, self._service.headers)
-        line = f"{request.method} {request.path}"
+        line = request.line
         try:
             answer = await self._send(request)
         except NoAnswer as error:
@@ -259,7 +266,7 @@ class HttpClient:
                 self._note(request, sent, 0)
             raise
         self._note(request, sent, answer.status)
-        return answer
+        return replace(answer, secrets=(*answer.secrets, *self._secrets))
 
     async def _pause(self, seconds: float) -> None:
         clock = self._connection.clock
@@ -267,4 +274,4 @@ class HttpClient:
 
     def _note(self, request: Request, sent: int, status: int) -> None:
         answered = self._connection.clock.now() - self._began
-        self._notes["requests"].append([sent - self._began, answered, status, f"{request.method} {request.path}"])
+        self._notes["requests"].append([sent - self._began, answered, status, request.line])

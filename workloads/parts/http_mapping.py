@@ -18,7 +18,9 @@ from jmespath.exceptions import JMESPathError
 
 from quorumquake.checkers.service.outcomes import ACCEPTED
 from quorumquake.cluster.service import Request, Response
+from quorumquake.harness.config.public_mapping import public_request
 from quorumquake.harness.config.toml_file import parse_toml
+from quorumquake.harness.core.credentials import without_queries
 from quorumquake.harness.core.errors import UsageError
 
 Outcome = Literal["done", "ok", "fail", "refused", "busy", "unknown"]
@@ -38,7 +40,12 @@ class RequestTemplate(msgspec.Struct, forbid_unknown_fields=True):
 
     def __post_init__(self) -> None:
         if not re.fullmatch(r"[A-Z]+ /[^\s\x00-\x1f\x7f]*", self.request):
-            raise ValueError(f"{self.request!r} is not a request such as 'POST /payments'")
+            raise ValueError(f"{self.line.strip()!r} is not a request such as 'POST /payments'")
+
+    @property
+    def line(self) -> str:
+        """The method and the path, without credentials."""
+        return without_queries(public_request(self.request))
 
     def fill(self, values: Mapping[str, Any], headers: Mapping[str, str]) -> Request:
         """Return the HTTP request with ``values`` in place of the placeholders in its path, headers and body.
@@ -54,6 +61,7 @@ class RequestTemplate(msgspec.Struct, forbid_unknown_fields=True):
             str(_fill(path, quoted)),
             {name: str(_fill(text, values)) for name, text in texts.items()},
             _fill(self.json, values),
+            str(_fill(self.line, quoted)),
         )
 
     def uses(self, placeholder: str) -> bool:
@@ -159,7 +167,7 @@ class BalancesRequest(RequestTemplate, forbid_unknown_fields=True, kw_only=True)
             return msgspec.convert(dict(found), dict[str, int], strict=True)
         except (JMESPathError, TypeError, ValueError):
             raise ValueError(
-                f"has no balances at {self.balances!r}, only {_start(content)}; expected {EXPECTED}"
+                f"has no balances at {self.balances!r}, only {answer.start()}; expected {EXPECTED}"
             ) from None
 
 
@@ -247,11 +255,7 @@ def _json(answer: Response) -> Any:
     try:
         return msgspec.json.decode(answer.body)
     except msgspec.DecodeError:
-        raise ValueError(f"is not JSON: {answer.body[:80].decode(errors='replace')!r}") from None
-
-
-def _start(content: Any) -> str:
-    return msgspec.json.encode(content)[:80].decode(errors="replace")
+        raise ValueError(f"is not JSON: {answer.start()!r}") from None
 
 
 def _search(expression: str, answer: Response, what: str) -> Any:
@@ -263,7 +267,7 @@ def _search(expression: str, answer: Response, what: str) -> Any:
         found = None
     if isinstance(found, str | int):
         return found
-    raise ValueError(f"has no {what} at {expression!r}, only {_start(content)}")
+    raise ValueError(f"has no {what} at {expression!r}, only {answer.start()}")
 
 
 def _fill(template: Any, values: Mapping[str, Any]) -> Any:

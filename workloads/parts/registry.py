@@ -111,6 +111,11 @@ def workload_options(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
     return options
 
 
+def harmless_options(name: str) -> list[str]:
+    """Return the options of a workload that take only one of several words, and so hold no credential."""
+    return [option.name for option in workload_class(name).OPTIONS if option.choices]
+
+
 def options_in_file(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options in a file without those that only other workloads have: one file may serve several."""
     own = {option.name for option in workload_class(name).OPTIONS}

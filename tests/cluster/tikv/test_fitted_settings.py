@@ -142,7 +142,7 @@ def test_a_folder_does_not_move_to_one_that_another_key_names(set_up):
     ],
 )
 def test_harmless_values_reach_the_server_as_they_are(set_up, role, text):
-    setup, _ = set_up(role, text := f"# mine\n{text}\n")
+    setup, _ = set_up(role, text := f"\n\n{text}\n")
     assert (setup.config(role).decode(), setup.notes(), setup.describe()) == (text, [], {})
 
 

@@ -41,7 +41,7 @@ def set_up(spec, limits=LARGE):
 
 
 def test_a_file_that_needs_nothing_reaches_the_stores_as_it_is(spec_with):
-    spec = spec_with(text := "# mine\n[log]\nlevel = 'debug'\n")
+    spec = spec_with(text := "\n\n[log]\nlevel = 'debug'\n")
     setup = StoreSetup(spec.docker, needs_of(spec), lambda: LARGE)
     assert (setup.config("tikv").decode(), setup.notes(), setup.describe()) == (text, [], {})
 

@@ -18,6 +18,7 @@ from quorumquake.cluster.hosts.tunnels import go_environment
 from quorumquake.cluster.tikv.clients.driver import protocol
 from quorumquake.cluster.tikv.clients.driver.group import ProcessGroup, describe_exit
 from quorumquake.cluster.tikv.clients.driver.protocol import Hello, HelloRequest, Reply, Request
+from quorumquake.harness.core.credentials import public_command
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import Framed, run_in_real_time
 from quorumquake.harness.system.children import frame
@@ -254,6 +255,6 @@ async def _greet(command: Sequence[str]) -> Hello:
             return await driver.greeted()
         except DriverEnded as ended:
             lines = ended.failure.last_lines if ended.failure else ()
-            raise EnvironmentFailure("\n  ".join([f"{shlex.join(command)}: {ended}", *lines])) from None
+            raise EnvironmentFailure("\n  ".join([f"{public_command(shlex.join(command))}: {ended}", *lines])) from None
         finally:
             driver.close()
