@@ -13,6 +13,7 @@ from quorumquake.harness.core.stall_bound import Timers
 
 PD_GROUP: Final = 0  # stands for the Raft group of PD's members, where a region's id is expected
 SLOW_SCORE: Final = 80  # from this score on, PD gives a store no leaders, and evicts no other one
+EVICTING_SCORE: Final = 100
 
 
 class SeenRegion(NamedTuple):

@@ -7,18 +7,19 @@ import contextlib
 import ssl
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
 import httpx
 
-from quorumquake.cluster.api.lookout import PD_GROUP, SeenRegion, SeenStores
+from quorumquake.cluster.api.lookout import EVICTING_SCORE, PD_GROUP, SeenRegion, SeenStores
 from quorumquake.cluster.api.probes import Answer
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.meter import reachable_status_address
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, region_from
+from quorumquake.cluster.tikv.pd_api import PdError, region_from
+from quorumquake.cluster.tikv.recovery_api import RecoveryApi
 from quorumquake.cluster.tikv.replica_state import read_replica_state
 from quorumquake.cluster.tikv.settings import Table, value_at
 from quorumquake.cluster.tikv.timers import failover_timers, positive_number
@@ -50,7 +51,7 @@ _NO_USE: Final = (
 )  # fmt: skip
 
 
-class _Api(PdApi):
+class _Api(RecoveryApi):
     async def get(self, path: str) -> Any:
         return await self._ask("GET", path)
 
@@ -142,15 +143,25 @@ class TikvLookout:
                     busy.append(name)
                 if status := store.get("status_address"):
                     self._status_urls[name] = self._access.url(reachable_status_address(store["address"], status))
-            return SeenStores(states, scores, await self._evicted(), tuple(busy))
+            return SeenStores(states, scores, await self._evicted(scores), tuple(busy))
         return None
 
-    async def _evicted(self) -> tuple[str, ...] | None:
+    async def _evicted(self, scores: Mapping[str, int]) -> tuple[str, ...] | None:
+        """Ask the scheduler. Before v8.5.5 its page never lists a store, and only its saved state does."""
+        has_scheduler = False
         with contextlib.suppress(*_NO_USE):
-            found = await self._api.get(f"/scheduler-config/{_EVICTOR}/list")
-            self._evictor = {name: found[name] for name in _OF_EVICTOR if name in found}
-            return self._named([*(found["evict-stores"] or ()), *(found.get("evicted-network-slow-stores") or ())])
-        return None
+            page = await self._api.get(f"/scheduler-config/{_EVICTOR}/list")
+            self._evictor = {name: page[name] for name in _OF_EVICTOR if name in page}
+            has_scheduler = True
+            if page["evict-stores"] is not None:
+                return self._evicted_in(page)
+        with contextlib.suppress(*_NO_USE):
+            return self._evicted_in(await self._api.saved_scheduler(_EVICTOR))
+        # Without the gateway of PD's etcd, only the score shows an eviction.
+        return tuple(sorted(store for store in scores if scores[store] >= EVICTING_SCORE)) if has_scheduler else None
+
+    def _evicted_in(self, state: Mapping[str, Any]) -> tuple[str, ...]:
+        return self._named({*(state.get("evict-stores") or ()), *(state.get("evicted-network-slow-stores") or ())})
 
     async def replica(self, group: int, node: str) -> ReplicaState | str:
         """Ask a store's status port, or the etcd within a member of PD."""

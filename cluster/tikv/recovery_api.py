@@ -1,8 +1,9 @@
-"""The calls of PD with which an operator watches DR Auto-Sync, and recovers a cluster by force."""
+"""The calls of PD with which an operator watches DR Auto-Sync and evictions, and recovers a cluster by force."""
 
 from __future__ import annotations
 
 import base64
+import json
 import re
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
@@ -12,6 +13,7 @@ import httpx
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 
 _ID_MARGIN: Final = 100_000_000  # what pd-recover adds to the highest id, because the lost members had given out more
+RECOVERY_TIMEOUT_S: Final = 600  # PD's default, which pd-ctl leaves in force
 _UNSAFE: Final = "/admin/unsafe/remove-failed-stores"
 _CREATED: Final = re.compile(r"create region \d+: (.*)")
 _BORDER: Final = re.compile(r'(start|end)_key:"((?:[0-9A-Fa-f]{2})*)"')
@@ -67,7 +69,8 @@ class RecoveryApi(PdApi):
 
     async def remove_failed_stores(self, ids: Sequence[int]) -> None:
         """Begin an unsafe recovery. Without ``ids``, each store that PD does not know counts as failed."""
-        await self._ask("POST", _UNSAFE, {"stores": list(ids)} if ids else {"auto-detect": True})
+        which = {"stores": list(ids)} if ids else {"auto-detect": True}
+        await self._ask("POST", _UNSAFE, {**which, "timeout": RECOVERY_TIMEOUT_S})
 
     async def unsafe_recovery(self) -> UnsafeRecovery:
         """Return the progress of the unsafe recovery."""
@@ -81,6 +84,12 @@ class RecoveryApi(PdApi):
         put = {"key": _text(root + b"alloc_id"), "value": _text((last_id + _ID_MARGIN).to_bytes(8))}
         stores = {"key": _text(root + b"raft/s"), "range_end": _text(root + b"raft/t")}
         await self._etcd("txn", {"success": [{"request_put": put}, {"request_delete_range": stores}]})
+
+    async def saved_scheduler(self, name: str) -> dict[str, Any]:
+        """Return the state that a scheduler has saved in PD's etcd; empty if there is none."""
+        key = b"/pd/%d/scheduler_config/%b" % (await self.cluster_id(), name.encode())
+        stored = (await self._etcd("range", {"key": _text(key)})).get("kvs")
+        return json.loads(base64.b64decode(stored[0]["value"])) if stored else {}
 
     async def _etcd(self, verb: str, content: dict[str, Any]) -> dict[str, Any]:
         try:

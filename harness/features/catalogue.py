@@ -17,6 +17,7 @@ from quorumquake.harness.features.deep.padding import LongValues, LostValues
 from quorumquake.harness.features.drill.feature import Drill
 from quorumquake.harness.features.driver_limits import DriverLimits
 from quorumquake.harness.features.epochs.feature import Epochs
+from quorumquake.harness.features.evictions import EvictionWatch
 from quorumquake.harness.features.evidence.feature import MvccEvidence
 from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.features.extension import Extension
@@ -49,6 +50,7 @@ FEATURES: list[type[Feature]] = [
     Upgrade,  # first, because it replaces the main phase
     StormRanges,  # likewise
     Drill,  # likewise
+    EvictionWatch,
     LeakWatch,  # before all that hold something in a store, so that it ends after them
     Extension,
     WindDown,  # after the features that prolong the main phase, so that it ends them too

@@ -1,6 +1,7 @@
 """The lookout of a drill, against canned answers of PD."""
 
 import asyncio
+import base64
 import json
 
 import httpx
@@ -101,3 +102,16 @@ def test_a_readmission_keeps_the_settings_of_the_scheduler(monkeypatch):
     monkeypatch.setattr(lookout, "_CLEAN_UP_S", 0)
     assert asked(monkeypatch, answer, readmit) == (("kv2",), {"kv1": 1, "kv2": 2}, ())
     assert schedulers["evict-slow-store-scheduler"]["recovery-duration"] == 900
+
+
+@pytest.mark.parametrize("page", [{"recovery-duration": 600, "evict-stores": None}, None], ids=["v8.5.4", "v7.5"])
+def test_an_eviction_is_seen_although_the_page_of_the_scheduler_omits_it(monkeypatch, page):
+    def answer(request):
+        if request.url.path == "/v3/kv/range":
+            key = base64.b64decode(json.loads(request.content)["key"])
+            assert key == b"/pd/7/scheduler_config/evict-slow-store-scheduler"
+            return {"kvs": [{"value": base64.b64encode(b'{"evict-stores":[2]}').decode()}]}
+        pages = {"/pd/api/v1/stores": STORES, "/pd/api/v1/cluster": {"id": 7}, f"{EVICTOR}/list": page}
+        return pages.get(request.url.path)
+
+    assert asked(monkeypatch, answer, lambda each: each.stores()).evicted == ("kv2",)

@@ -1,0 +1,87 @@
+"""Sees to it that a command leaves no store evicted as slow, on a cluster that outlives the command.
+
+A fault can make PD evict a store, which then leads no region for half an hour after the fault has ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Collection
+from typing import Final
+
+from quorumquake.cluster.api.lookout import EVICTING_SCORE, SLOW_SCORE, OpenLookout, SeenStores
+from quorumquake.harness.core.text import listed
+from quorumquake.harness.system.aio import until
+
+_LOOK_S: Final = 1.0
+_LOOKS: Final = 300  # a slow score falls from 100 to 1 within five minutes
+_ANSWER_S: Final = 5.0
+_SCHEDULER: Final = "evict-slow-store-scheduler"
+
+
+class Evictions:
+    """The evictions that begin between ``begin`` and ``end``.
+
+    Args:
+        open_lookout: that of the cluster.
+        is_ours: whether the harness has created the cluster. Only then does it change PD, and end earlier evictions.
+        say: prints progress.
+        must_stop: whether the user waits for the command to end.
+    """
+
+    def __init__(
+        self, open_lookout: OpenLookout, *, is_ours: bool, say: Callable[[str], None], must_stop: Callable[[], bool]
+    ) -> None:
+        self._open_lookout = open_lookout
+        self._is_ours = is_ours
+        self._say = say
+        self._must_stop = must_stop
+        self._earlier: Collection[str] = ()
+
+    async def begin(self) -> str:
+        """Return a warning if a store is evicted before the first fault, and stays so."""
+        evicted = await self._await_readmission()
+        self._earlier = () if self._is_ours else evicted
+        return f"PD had evicted {listed(evicted)} as slow before the test, so it led no region" if evicted else ""
+
+    async def end(self) -> str:
+        """Call this after the faults were undone. Return an error if a store stays evicted; otherwise nothing."""
+        evicted = [store for store in await self._await_readmission() if store not in self._earlier]
+        if not evicted:
+            return ""
+        return (
+            f"PD has evicted {listed(evicted)} as slow, and gives it no leaders until its recovery-duration has passed;"
+            f" to end that sooner, run `pd-ctl scheduler remove {_SCHEDULER}` and `pd-ctl scheduler add {_SCHEDULER}`"
+        )
+
+    async def _await_readmission(self) -> list[str]:
+        """Readmit what may be readmitted, and wait while an eviction is imminent. Return the stores that are left."""
+        evicted: list[str] = []
+        has_said = False
+        async with contextlib.AsyncExitStack() as stack:
+            lookout = self._open_lookout(())
+            stack.push_async_callback(lookout.close)
+            for _ in range(_LOOKS):
+                stores = await until(lookout.stores, lambda found: found is not None, _ANSWER_S, _LOOK_S)
+                if stores is None or stores.evicted is None:
+                    break
+                evicted = list(stores.evicted)
+                if not (awaited := self._awaited(stores)):
+                    break
+                if self._is_ours and evicted and all(stores.slow_scores.get(each, 0) < SLOW_SCORE for each in evicted):
+                    await lookout.readmit()
+                elif not has_said:
+                    has_said = True
+                    self._say(f"waiting up to {_LOOKS * _LOOK_S:g} s until {listed(awaited)} is no longer slow")
+                if self._must_stop():
+                    break
+                await asyncio.sleep(_LOOK_S)
+        return evicted
+
+    def _awaited(self, stores: SeenStores) -> list[str]:
+        """Return the stores for which a wait can change the outcome. A store that is down keeps its last score."""
+        if stores.evicted:
+            return list(stores.evicted) if self._is_ours else []
+        scores = stores.slow_scores
+        return [store for store in scores if scores[store] >= EVICTING_SCORE and stores.states.get(store) == "Up"]
