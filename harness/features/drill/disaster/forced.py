@@ -11,10 +11,11 @@ from functools import partial
 from typing import Final, Literal
 
 from quorumquake.cluster.ruined_docker import RuinedCluster
+from quorumquake.cluster.tikv.access import PRELOAD_START
 from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls
 from quorumquake.cluster.tikv.pd_api import PdError, PdRegion, until_pd
-from quorumquake.cluster.tikv.recovery_api import RecoveryApi
+from quorumquake.cluster.tikv.recovery_api import RECOVERY_TIMEOUT_S, RecoveryApi
 from quorumquake.cluster.tikv.two_sites import members_among, rules_of_survivors, stores_among
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.config.deployment import Sites
@@ -35,15 +36,18 @@ IN_STORES: Final = "/backups"  # no request of a forced recovery uses a folder
 _UNSAFE_RECOVERY: Final = "https://docs.pingcap.com/tidb/stable/online-unsafe-recovery"
 _PD_RECOVER: Final = "https://docs.pingcap.com/tidb/stable/pd-recover"
 _CALL_S: Final = 60.0  # also for PD to notice that a store is gone, which takes 20 s
-_UNSAFE_S: Final = 420.0  # PD gives up after five minutes
+_UNSAFE_S: Final = RECOVERY_TIMEOUT_S + 180.0  # after its timeout, PD tries for two minutes to end the forced leaders
 _LEADERS_S: Final = 420.0  # a hibernating region reports within five minutes
 _FLASHBACK_S: Final = 180.0
+_PRELOAD_S: Final = 3600.0  # for the flashback of the preloaded regions
 
 
 @contextlib.asynccontextmanager
-async def go_process(run: Run, folder: str = "", in_stores: str = IN_STORES) -> AsyncIterator[Process]:
-    """Yield a Go process for the keys of the run. PD must answer at its start."""
-    prefix = prefix_of(run.workload)
+async def go_process(
+    run: Run, folder: str = "", in_stores: str = IN_STORES, prefix: bytes = b""
+) -> AsyncIterator[Process]:
+    """Yield a Go process for the keys of the run, or for those with ``prefix``. PD must answer at its start."""
+    prefix = prefix or prefix_of(run.workload)
     async with own_backups(run) as process:
         process.send(task="quorumquake", start=prefix, end=prefix[:-1] + b"0", storage=in_stores, folder=folder)
         yield process
@@ -172,6 +176,10 @@ class ForcedRecovery:
             with self._step("Flash the accounts back to that timestamp", command):
                 async with go_process(self._run) as process:
                     await call(process, "flashback", _FLASHBACK_S, ts=self._point)
+            if self._run.features.spec.preload:  # that command treats all regions, so their time counts too
+                with self._step("Wait until it has flashed the preloaded regions back"):
+                    async with go_process(self._run, prefix=PRELOAD_START) as process:
+                        await call(process, "flashback", _PRELOAD_S, ts=self._point)
 
 
 def _require_point(ts: int) -> None:
