@@ -15,7 +15,14 @@ from quorumquake.checkers.drill.failure_times import FailureTimes, NoFigures, se
 from quorumquake.checkers.drill.money import Money, periods_of
 from quorumquake.checkers.drill.outages import regions_of
 from quorumquake.checkers.drill.record import DrillRecord
-from quorumquake.checkers.drill.service import Load, flattering_p99, has_failures, patience_of, strained
+from quorumquake.checkers.drill.service import (
+    Load,
+    flattering_p99,
+    has_failures,
+    patience_of,
+    strained,
+    why_no_baseline,
+)
 from quorumquake.checkers.drill.steps import steps_of
 from quorumquake.checkers.payments.audit import audit_of
 from quorumquake.harness.core.disasters import DISASTERS
@@ -35,7 +42,7 @@ _CONTEXT_NS: Final = 30 * SECOND  # before a fault; these operations show how fa
 class DrillChecker:
     """Puts the ``Table`` of a drill into the details of its verdict, from the history and the record alone.
 
-    The verdict is valid, or unknown if a row is, or if the record is damaged or cut.
+    The verdict is unknown if a row is, if a row that the user named did not run, or if the record is damaged or cut.
 
     Args:
         entries: ``DRILL.read(...)``.
@@ -60,9 +67,12 @@ class DrillChecker:
             return Verdict(self.name, "unknown", note=f"the rate in {DRILL.name} does not fit the history")
         table = _Drill(record, record.begin, history, self._workload).table(self._balance)
         unknown = [row for row in table.rows if row.state == "unknown"]
+        missed = [row for row in table.rows if row.failure in record.skipped and record.skipped[row.failure].is_named]
         note = record.damage
         if unknown and not note:
             note = f"no figures for {listed([row.failure for row in unknown])}: {unknown[0].why}"
+        elif missed and not note:
+            note = f"the drill was asked for {listed([row.failure for row in missed])}, but {missed[0].why}"
         elif all(row.state == "skipped" for row in table.rows) and not note:
             note = f"no failure could be tried: {table.rows[0].why}"
         return Verdict(self.name, "unknown" if note else True, details={"table": msgspec.to_builtins(table)}, note=note)
@@ -128,6 +138,9 @@ class _Drill:
             raise NoFigures(record.damage or "the drill ended during this failure")
         if self._is_final and record.recovered is None:
             raise NoFigures(printable(ended.why_unsettled, 400) or "the recovery did not finish")
+        usual = self._baseline
+        if usual and (why_not := why_no_baseline(usual.due, usual.failed, self._begin.payments)):
+            raise NoFigures(why_not)
         limit = min((each.time for each in record.started.values() if each.time > started.time), default=self._end)
         times = times_of(started, ended, max(limit, ended.time), self._nemesis)
         accounts = np.concatenate((self._payments.accounts.ravel(), self._reads.accounts.ravel()))

@@ -65,8 +65,8 @@ class Region:
     """The attempts that touched the accounts of one region, in the order of their start.
 
     Args:
-        number: that of the region.
-        attempts: those of all regions.
+        number: the position of this region in the list that ``regions_of`` returns.
+        attempts: the attempts of all regions.
         own: the positions of this region's attempts among them, ascending.
     """
 

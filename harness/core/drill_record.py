@@ -117,12 +117,14 @@ class Skipped(msgspec.Struct, frozen=True, tag="skipped"):
 
     Attributes:
         is_spoilt: the cluster could have had it, but had not recovered from an earlier one.
+        is_named: the user has asked for it by name.
     """
 
     time: int
     failure: str
     why: str
     is_spoilt: bool = False
+    is_named: bool = False
 
 
 Entry = Begin | Baseline | Regions | Event | Strain | Started | Ended | Skipped | DisasterEntry

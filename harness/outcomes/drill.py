@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import math
+import os
+import re
+from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 import msgspec
@@ -12,9 +15,18 @@ from quorumquake.harness.core.errors import ExitCode
 
 DRILL_RESULT: Final = "drill.json"
 DRILL_PAGE: Final = "drill.html"  # in the folder of one run; the folder of the command has the usual ``report.html``
+WORKLOAD: Final = "payments"  # it names the folder with the runs
+_FOLDER_NAME: Final = re.compile(r"\d{8}T\d{6}Z-seed\d+.*")
 
 Unit = Literal["transfers", "seconds", "share"]
 Judgement = Literal["worse", "better", "equal", "more-repeats", "unknown"]
+
+
+def is_drill_folder(folder: Path) -> bool:
+    """Return whether the command ``drill`` has made a folder, even if its result is missing."""
+    if os.path.isfile(folder / DRILL_RESULT):  # noqa: PTH113 (Path raises an error for a very long name)
+        return True
+    return os.path.isdir(folder / WORKLOAD) and bool(_FOLDER_NAME.fullmatch(folder.resolve().name))  # noqa: PTH112
 
 
 class Column(NamedTuple):
@@ -100,6 +112,7 @@ class Repeat(msgspec.Struct, frozen=True):
         assumed: what a valid verdict assumes or leaves unchecked, each as a phrase. The headline names it.
         further: the other runs of this seed.
         crowding: how others crowded the machine during one of its runs; empty if they did not.
+        calm_rows: the failures whose own run was not crowded, although another run of this seed was.
     """
 
     seed: int
@@ -115,11 +128,16 @@ class Repeat(msgspec.Struct, frozen=True):
     assumed: list[str] = []
     further: list[Repeat] = []
     crowding: str = ""
+    calm_rows: list[str] = []
 
     @property
     def runs(self) -> list[Repeat]:
         """All runs of this seed."""
         return [self, *self.further]
+
+    def crowding_in(self, failure: str) -> str:
+        """Say how others crowded the machine during the run with this failure; empty if they did not."""
+        return "" if failure in self.calm_rows else self.crowding
 
 
 class LimitOutcome(msgspec.Struct, frozen=True):
@@ -152,6 +170,9 @@ class DrillResult(msgspec.Struct, frozen=True):
         settings: the options that shape the figures, such as ``--tick-ms``, and the timers that the runs recorded.
         named: the failures that the user chose; empty for the default list.
         notes: sentences that qualify the table, beside the remarks in the tables of the repeats.
+        parts: the failures of each run of a repeat; empty if the plan was not recorded.
+        planned_runs: how many runs all repeats should have; 0 if the plan was not recorded.
+        has_ended: false while the drill runs, and after it was killed.
     """
 
     code: ExitCode
@@ -167,6 +188,9 @@ class DrillResult(msgspec.Struct, frozen=True):
     settings: dict[str, str] = {}
     named: list[str] = []
     notes: list[str] = []
+    parts: list[list[str]] = []
+    planned_runs: int = 0
+    has_ended: bool = True
 
 
 class DrillSide(msgspec.Struct, frozen=True):
@@ -198,6 +222,7 @@ class ComparedFigure(msgspec.Struct, frozen=True):
         test: a phrase with the evidence for the judgement, or with what is missing.
         margin: the least relevant difference, in the unit of the column.
         repeats_needed: with ``more-repeats``, about how many each side needs in all.
+        may_be_worse: it is not judged, for a reason that could hide a regression. The comparison is then unknown.
     """
 
     a: Summary | None
@@ -206,6 +231,7 @@ class ComparedFigure(msgspec.Struct, frozen=True):
     test: str
     margin: float | None = None
     repeats_needed: int | None = None
+    may_be_worse: bool = False
 
 
 class ComparedFailure(msgspec.Struct, frozen=True):

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from statistics import median
 
-from quorumquake.harness.core.drill_table import FAILURES, Down, Row
+from quorumquake.harness.core.drill_table import FAILURES, Down, Row, Transfers
 from quorumquake.harness.core.text import duration
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.outcomes.drill import COLUMNS, FailureSummary, Figure, Repeat, Summary, Unit
@@ -46,6 +46,13 @@ def _row_of(repeat: Repeat, failure: str) -> Row:
         return Row(failure, "unknown", "the run ended without a table")
     missing = Row(failure, "unknown", "the run did not have this failure")
     return next((row for row in repeat.table.rows if row.failure == failure), missing)
+
+
+def known_losses(repeats: Sequence[Repeat]) -> Transfers:
+    """Add up the lost transfers. If one run of a seed has no audit, the rows of its other runs still count."""
+    tables = [each.table for each in repeats if each.table]
+    losses = [lost for table in tables for lost in ([table.lost] if table.lost else [row.lost for row in table.rows])]
+    return Transfers(sum(each.count for each in losses if each), sum(each.money for each in losses if each))
 
 
 def figures_of(rows: Sequence[Row], column: str) -> list[Figure]:

@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 from markupsafe import Markup
 
+from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.drill_table import Down, Row, Service, Transfers
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import REPORT
@@ -70,7 +71,9 @@ def _figures(row: Row) -> list[str]:
 
 def _facts(row: Row) -> dict[str, str]:
     fault = [f"on {listed(row.nodes)}"] if row.nodes else []
-    fault += [] if row.lasted is None else [f"repaired after {row.lasted:.0f} s"]
+    is_final = row.failure in DISASTERS and DISASTERS[row.failure].is_final
+    end = "lost for good; the recovery without them ended" if is_final else "repaired"
+    fault += [] if row.lasted is None else [f"{end} after {row.lasted:.0f} s"]
     whole = row.whole_again
     facts = {
         "fault": ", ".join(fault),

@@ -8,6 +8,7 @@ from typing import Final
 from quorumquake.harness.core.drill_table import Down
 from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.drill import Repeat
+from quorumquake.harness.outcomes.drill_summary import known_losses
 from quorumquake.reports.drill.figures import UNKNOWN, seconds
 from quorumquake.reports.drill.lines import NO_FAILOVER, NOT_RUN, Line
 
@@ -17,11 +18,11 @@ NO_LOSS: Final = "No acknowledged payment was lost."
 def loss_sentence(repeats: Sequence[Repeat]) -> str:
     """Say whether acknowledged payments were lost. Only a complete audit of every run proves that none was."""
     audits = [each.table.lost for each in repeats if each.table and each.table.lost]
-    number, money = sum(each.count for each in audits), sum(each.money for each in audits)
+    lost = known_losses(repeats)
     is_complete = bool(repeats) and len(audits) == len(repeats)
-    if number:
-        payments = f"{'' if is_complete else 'at least '}{count(number, 'acknowledged payment')}"
-        return f"Money was lost: {payments}, worth {money:,}."
+    if lost.count:
+        payments = f"{'' if is_complete else 'at least '}{count(lost.count, 'acknowledged payment')}"
+        return f"Money was lost: {payments}, worth {lost.money:,}."
     if is_complete:
         return NO_LOSS
     lacking = f" of {len(repeats) - len(audits)} of {len(repeats)} runs" if audits else ""
@@ -42,8 +43,12 @@ def outage_sentence(lines: Sequence[Line]) -> str:
     failure = _in_sentence(line)
     if down.state == "failover":
         return f"The longest outage of writes lasted {_length(down)} ({failure})."
-    until = "even after the repair" if down.state == "never" else "until the repair"
-    sentence = f"Writes stayed down {until}, for {_length(down)} ({failure})."
+    if down.state == "never":
+        sentence = f"Writes stayed down even after the repair, for {_length(down)} ({failure})."
+    else:
+        lasted = next(row.lasted for row in line.rows if row.down is down)
+        repair = "the repair" if lasted is None else f"the repair after {lasted:.0f} s"
+        sentence = f"Writes were down for {_length(down)} ({failure}), and did not return before {repair}."
     if others := {each.name for other, each in outages if other.state in NO_FAILOVER} - {line.name}:
         sentence += f" {count(len(others), 'more failure')} had no failover."
     if longest[0].seconds.least > down.seconds.least:
@@ -60,7 +65,7 @@ def _rank(down: Down) -> tuple[bool, bool, float]:
 
 
 def _length(down: Down) -> str:
-    text = seconds(down.seconds.least, None if down.state in NO_FAILOVER else down.seconds.most)
+    text = seconds(down.seconds.least, None if down.state == "never" else down.seconds.most)
     return text.replace(">", "more than").replace("<", "less than")
 
 

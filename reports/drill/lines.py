@@ -76,6 +76,12 @@ def lines_of(repeats: Sequence[Repeat], failures: Sequence[FailureSummary]) -> l
     return [_baseline(repeats), *(_line(each, rows_of(repeats, each.failure)) for each in failures)]
 
 
+def measured_runs(lines: Sequence[Line]) -> str:
+    """Say from how many runs the medians come: ``8 runs`` or, if the failures differ in that, ``6 to 8 runs``."""
+    runs = [sum(row.state == "measured" for row in line.rows) for line in lines if line.rows and line.cells]
+    return f"{_span(runs)} runs" if max(runs, default=0) > 1 else count(max(runs, default=0), "run")
+
+
 def title_of(failure: str) -> str:
     """Return the words for a failure."""
     return FAILURES.get(failure, failure)

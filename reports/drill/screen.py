@@ -20,6 +20,7 @@ from quorumquake.reports.drill.lines import (
     general_remarks,
     lines_of,
     load_words,
+    measured_runs,
 )
 from quorumquake.reports.drill.reconciliation import RECONCILIATION
 from quorumquake.reports.first_screen import fit
@@ -98,7 +99,7 @@ def _reason(line: Line) -> str:
 def _legend(lines: Sequence[Line], runs: int) -> Iterator[str]:
     """Explain the signs that the table has."""
     if runs > 1:
-        yield f"Medians of {runs} runs, with ranges below; lost is their sum."
+        yield f"Medians of {measured_runs(lines)}, with ranges below; lost is their sum."
     for column, words in (("lost", "Lost: payments (money)."), ("in-doubt", "In doubt: payments (committed).")):
         if any(line.cells[column].part for line in lines if line.cells):
             yield words

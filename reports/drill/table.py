@@ -9,7 +9,7 @@ from typing import Final
 from quorumquake.harness.core.drill_table import Aftermath, Row
 from quorumquake.harness.outcomes.drill import FailureSummary, Repeat
 from quorumquake.reports.drill.detail import Detail, detail_of
-from quorumquake.reports.drill.lines import Line, lines_of
+from quorumquake.reports.drill.lines import Line, lines_of, measured_runs
 from quorumquake.reports.drill.reconciliation import RECONCILIATION
 
 # By the keys of ``COLUMNS``: the heading, the term of the field, and the meaning in plain words.
@@ -50,6 +50,11 @@ class ShownTable:
     runs: int
     heads = HEADS
     reconciliation = RECONCILIATION
+
+    @property
+    def measured_runs(self) -> str:
+        """From how many runs the medians come, in words."""
+        return measured_runs(self.lines)
 
     @property
     def disasters(self) -> list[tuple[str, Aftermath]]:

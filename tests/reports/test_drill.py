@@ -10,6 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.harness.campaigns.drill.compare import comparison_of
+from quorumquake.harness.campaigns.drill.parts import joined
+from quorumquake.harness.campaigns.drill.result import with_repeats
 from quorumquake.harness.core.drill_table import DRILL_CHECKER, Down, Row, Seconds, Step, Transfers
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import INVOKE, Op
@@ -25,6 +27,7 @@ from quorumquake.reports.drill.page import render_drill
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.drill.section import drill_sections
 from quorumquake.reports.html import render_report
+from tests.harness.campaigns.drill_cases import repeat
 from tests.reports.made_drills import every_state, failover, result, row, table
 from tests.support.properties import examples
 
@@ -189,3 +192,25 @@ def test_no_text_of_a_record_becomes_markup_or_a_command(tmp_path):
         assert "&lt;img" in page
         assert not re.search(r'<img|\x1b|href="javascript', page)
     assert "\x1b" not in drill_screen(drill) + comparison_text(comparison)
+
+
+def test_an_outage_that_outlasts_a_short_fault_is_not_said_to_end_with_the_repair():
+    screen = drill_screen(result([table(row(down=Down("until-repair", Seconds(14, 14.4)), lasted=1.0))]))
+    assert "down for 14 s (a store dies), and did not return before the repair after 1 s" in " ".join(screen.split())
+
+
+def test_the_medians_count_only_the_runs_that_measured_a_row():
+    drill = result([table(row())] * 6 + [None] * 2)
+    assert "Medians of 6 runs" in drill_screen(drill)
+    assert "median of 6 runs" in render_drill(drill)
+
+
+def test_the_page_of_a_disaster_says_what_happened():
+    runs = [repeat(row()), repeat(row("majority-lost", lasted=58.3))]
+    planned = result([table(row())], settings={"--short-timers": "yes"})
+    drill = with_repeats(planned, [joined(runs, [("store-dies",), ("majority-lost",)])], [])
+    page = render_drill(drill)
+    assert "repaired after 58 s" not in page
+    assert all(words in page for words in ("lost for good; the recovery", "each failure once", 'href="#table"'))
+    assert "--short-timers" in page.partition('id="table"')[0]
+    assert "--short-timers" in drill_screen(drill)

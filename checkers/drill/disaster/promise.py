@@ -48,7 +48,11 @@ def promise_of(name: str, record: DrillRecord) -> Promise:
 
 
 def _promise_of_state(last: State | None, started: int) -> Promise:
-    """Only a look that followed the death of the clients counts."""
+    """Return what PD's last known state promises.
+
+    The state must have been read after the disaster had ``started`` and killed the clients. PD could have left an
+    earlier state while payments were still acknowledged.
+    """
     if last is None or last.time < started:
         return Promise("nothing", "PD's state at the disaster is not known, so no promise counts.", _TWO_SITES)
     if last.state in STRICT_STATES:

@@ -9,12 +9,13 @@ from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import Any
 
+from quorumquake.checkers.drill.service import why_no_baseline
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.campaigns.batch import announce_notes, run_trials, write_for_ci
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.plan import PlannedDrill, as_outcome
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial
+from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -85,31 +86,42 @@ def _announce(planned: PlannedDrill, plans: Sequence[Plan]) -> None:
 
 
 def _simulate(planned: PlannedDrill) -> dict[str, RunOutcome]:
+    ended: dict[str, RunOutcome] = {}
+
+    def record(name: str, outcome: RunOutcome) -> None:
+        ended[name] = outcome
+        live.end(name, outcome)
+        if outcome.code != ExitCode.INTERRUPTED:
+            planned.save(ended)
+
     with LiveRuns(len(planned.specs)) as live, processes(simulated=True) as executor:
-        return run_trials({name: RunTrial(spec) for name, spec in planned.specs.items()}, executor, live.end)
+        return run_trials({name: RunTrial(spec) for name, spec in planned.specs.items()}, executor, record)
 
 
 def _run_in_turn(planned: PlannedDrill) -> dict[str, RunOutcome]:
     """Carry out the repeats on real servers. The files are written after each, because all together can take hours."""
-    outcomes = dict.fromkeys(planned.specs, INTERRUPTED_OUTCOME)
+    outcomes: dict[str, RunOutcome] = {}
     has_data = False
     with processes(simulated=False) as executor:
         for number, (name, spec) in enumerate(planned.specs.items(), start=1):
             trial = _WatchedTrial(dataclasses.replace(spec, no_keep_data=True) if has_data else spec)
             outcome = outcomes[name] = run_trials({name: trial}, executor, lambda *_: None)[name]
-            if outcome.code == ExitCode.INTERRUPTED or number == len(outcomes):
+            if outcome.code == ExitCode.INTERRUPTED or number == len(planned.specs):
                 break
-            which = f"{'run' if planned.parts[1:] else 'repeat'} {number} of {len(outcomes)}"
+            which = f"{'run' if planned.parts[1:] else 'repeat'} {number} of {len(planned.specs)}"
             say(f"{which} took {length(round(outcome.took_s * SECOND))}: {outcome.verdict}")
-            if not spec.cluster_choice.new_servers and not _is_left_sound(outcome):
-                say("no further repeat begins, because this one may have left the cluster unwell")
-                return dict(list(outcomes.items())[:number])
+            if why_stop := _why_no_further_run(outcome, has_new_servers=spec.cluster_choice.new_servers):
+                say(f"no further run begins, because {why_stop}")
+                break
             has_data = has_data or bool(outcome.folder and RunFolder(Path(outcome.folder)).data.is_dir())
-            planned.conclude(outcomes)
+            planned.conclude(outcomes, has_ended=False)
     return outcomes
 
 
-def _is_left_sound(outcome: RunOutcome) -> bool:
-    """Return whether a cluster that stays may get the failures again: the run was valid, and no row was unknown."""
-    table = table_of(read_results(RunFolder(Path(outcome.folder)))) if outcome.code == ExitCode.VALID else None
-    return table is not None and all(row.state != "unknown" for row in table.rows)
+def _why_no_further_run(outcome: RunOutcome, *, has_new_servers: bool) -> str:
+    """Return why the drill must stop after a run; empty if it may go on."""
+    table = table_of(read_results(RunFolder(Path(outcome.folder)))) if outcome.folder else None
+    if table and table.baseline and why_no_baseline(table.baseline.due, table.baseline.failed, table.payments):
+        return "the cluster does not keep this rate of payments even without a fault"
+    is_sound = outcome.code == ExitCode.VALID and table and all(row.state != "unknown" for row in table.rows)
+    return "" if has_new_servers or is_sound else "this one may have left the cluster unwell"

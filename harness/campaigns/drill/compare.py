@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from quorumquake.harness.campaigns.drill.folder import read_drill
 from quorumquake.harness.campaigns.drill.rank_test import RELEVANT_SHARE, RISK, Tested, judge_shift
+from quorumquake.harness.campaigns.drill.verdict import loss_phrase
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.command_options import MOST_REPEATS
 from quorumquake.harness.core.drill_table import Row
@@ -23,6 +24,7 @@ from quorumquake.harness.outcomes.drill import (
     DrillComparison,
     DrillResult,
     DrillSide,
+    Figure,
     Judgement,
     Summary,
     Unit,
@@ -31,9 +33,10 @@ from quorumquake.harness.outcomes.drill_summary import amount_words, figures_of,
 from quorumquake.reports.console import as_json, show
 from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
 
-# A smaller difference is never relevant. ``lost`` has none, because every loss is.
+# A smaller difference is never relevant. Every loss of B is, unless A has lost transfers too.
 _FLOORS: Final = {"in-doubt": 5.0, "down": 1.0, "reads-down": 1.0, "failed": 0.02, "slow": 0.02, "whole-again": 2.0}
-_GROW_WITH_LOAD: Final = ("in-doubt",)
+_FLOOR_OF_LOSS: Final = 5.0
+_GROW_WITH_LOAD: Final = ("lost", "in-doubt")
 _GROW_WITH_TIME: Final = ("in-doubt", "failed", "slow", "whole-again")
 _OWN_LENGTH: Final = ("rolling-restart", "upgrade")  # these last as long as the servers need
 _SAME_LENGTH: Final = 0.15  # the share by which the measured lengths of a fault may differ
@@ -48,7 +51,7 @@ _NAMED: Final = 3  # rows in a headline
 def compare_drills(
     path_a: str, path_b: str, typed: Mapping[str, Any], page: Path | None, path_upgrade: str | None
 ) -> ExitCode:
-    """Compare two drills, print the result, and write it as a page. Return 1 if B is worse.
+    """Compare two drills, print the result, and write it as a page. Return 1 if B is worse, and 3 if it may be.
 
     Raises:
         UsageError: a path has no drill, both have the same, or an option is not for drills.
@@ -64,7 +67,7 @@ def compare_drills(
 
 
 def _runs_of(drill: DrillResult) -> set[Path]:
-    return {Path(drill.folder, each.folder).resolve() for each in drill.repeats if each.folder}
+    return {Path(drill.folder, run.folder).resolve() for each in drill.repeats for run in each.runs if run.folder}
 
 
 def comparison_of(a: DrillResult, b: DrillResult, paths: tuple[str, str]) -> DrillComparison:
@@ -74,9 +77,7 @@ def comparison_of(a: DrillResult, b: DrillResult, paths: tuple[str, str]) -> Dri
     tests = max(1, sum(pair.tests for pair in pairs))
     rows = [pair.compared(tests) for pair in pairs]
     new = [name for name in _anomalies(b) if name not in _anomalies(a)]
-    code, headline = _verdict(rows, new, b)
-    if code == ExitCode.VALID and (crowding := _crowding(a, b)):
-        code, headline = ExitCode.UNKNOWN, f"Unknown: the machine was crowded ({crowding}), so no time was compared"
+    code, headline = _verdict(rows, new, list(_gaps(a, b, pairs, rows)), b)
     return DrillComparison(
         code=code,
         headline=headline,
@@ -109,14 +110,21 @@ class _Pair:
             self._unfair |= dict.fromkeys(_GROW_WITH_LOAD, "it grows with the load, which differs")
         if self.has_other_length:
             self._unfair |= dict.fromkeys(_GROW_WITH_TIME, "it depends on the length of the fault, which differs")
-        if crowding := _crowding(a, b):
-            self._unfair |= dict.fromkeys(_FLOORS, f"the machine was crowded: {crowding}")
+        self.crowding = next(filter(None, (each.crowding_in(failure) for each in (*a.repeats, *b.repeats))), "")
+        if self.crowding:
+            self._unfair |= dict.fromkeys(_FLOORS, f"the machine was crowded: {self.crowding}")
 
     @property
     def tests(self) -> int:
         """How many of its figures get the rank test."""
         fair = (column for column in _FLOORS if column not in self._unfair)
-        return sum(bool(figures_of(self._a, column) and figures_of(self._b, column)) for column in fair)
+        have_lost = all(any(each.least for each in figures_of(rows, "lost")) for rows in (self._a, self._b))
+        return have_lost + sum(bool(figures_of(self._a, column) and figures_of(self._b, column)) for column in fair)
+
+    @property
+    def is_skipped(self) -> bool:
+        """Whether neither cluster could have the failure."""
+        return all(row.state == "skipped" for row in (*self._a, *self._b))
 
     def compared(self, tests: int) -> ComparedFailure:
         """Judge all columns. ``tests`` counts the tested figures of all failures."""
@@ -132,22 +140,29 @@ class _Pair:
         if column == "lost" and b and b.highest.least and not (a and a.highest.least):
             return ComparedFigure(a, b, "worse", "only B is known to have lost transfers")
         if a is None or b is None:
-            return ComparedFigure(a, b, "unknown", f"{'neither has the' if a is b else 'one side has no'} figure")
+            why = f"{'neither has the' if a is b else 'one side has no'} figure"
+            return ComparedFigure(a, b, "unknown", why, may_be_worse=a is not b)
         if why := self._why_unjudged(column, a, b):
-            return ComparedFigure(a, b, "unknown", why)
-        if column == "lost":
-            return ComparedFigure(a, b, "equal", "neither lost a transfer")
-        tested = judge_shift(figures_of(self._a, column), figures_of(self._b, column), _FLOORS[column], tests)
+            return ComparedFigure(a, b, "unknown", why, may_be_worse=True)
+        if column == "lost" and not b.highest.least:
+            lucky = ComparedFigure(a, b, "unknown", "only A lost transfers, but B may have been lucky")
+            return lucky if a.highest.least else ComparedFigure(a, b, "equal", "neither lost a transfer")
+        old, new = figures_of(self._a, column), figures_of(self._b, column)
+        tested = judge_shift(old, new, _FLOORS.get(column, _FLOOR_OF_LOSS), tests)
+        fails_over_less = tested.obstacle == "censored" and _censored_share(new) > _censored_share(old)
         words = _evidence(tested, COLUMNS[column].unit)
-        return ComparedFigure(a, b, tested.judgement, words, tested.margin, tested.repeats_needed)
+        may_be_worse = fails_over_less or tested.judgement == "more-repeats"
+        return ComparedFigure(a, b, tested.judgement, words, tested.margin, tested.repeats_needed, may_be_worse)
 
     def _why_unjudged(self, column: str, a: Summary, b: Summary) -> str:
-        if column == "lost" and a.highest.least:
-            return "both lost transfers" if b.highest.least else "only A lost transfers, but B may have been lucky"
         # A figure is often missing because it was bad, such as replicas that never caught up.
         if lacking := [side for side, rows, of in (("A", self._a, a), ("B", self._b, b)) if of.count < _measured(rows)]:
             return f"the figure is missing in some repeats of {listed(lacking)}"
-        return self._unfair.get(column, "")
+        return "" if column == "lost" and not b.highest.least else self._unfair.get(column, "")
+
+
+def _censored_share(figures: Sequence[Figure]) -> float:
+    return sum(each.most is None for each in figures) / len(figures)
 
 
 def _measured(rows: Sequence[Row]) -> int:
@@ -156,10 +171,6 @@ def _measured(rows: Sequence[Row]) -> int:
 
 def _length(rows: Sequence[Row]) -> float:
     return median([row.lasted for row in rows if row.lasted] or [0.0])
-
-
-def _crowding(*drills: DrillResult) -> str:
-    return next((each.crowding for drill in drills for each in drill.repeats if each.crowding), "")
 
 
 def _payments(drill: DrillResult) -> float:
@@ -196,34 +207,55 @@ def _advice(repeats: int) -> str:
     return f"needs about {repeats} repeats a side" if repeats < MOST_REPEATS else f"needs {repeats} repeats or more"
 
 
-def _verdict(rows: Sequence[ComparedFailure], new: Sequence[str], b: DrillResult) -> tuple[ExitCode, str]:
+def _gaps(a: DrillResult, b: DrillResult, pairs: Sequence[_Pair], rows: Sequence[ComparedFailure]) -> Iterator[str]:
+    """Yield a phrase for each reason why B could be worse although no figure shows that."""
+    skipped = {pair.failure for pair in pairs if pair.is_skipped}
+    if not any(row.columns for row in rows):
+        yield "the drills have measured no failure in common"
+    elif missing := [row.failure for row in rows if not row.columns and row.failure not in skipped]:
+        yield f"not measured in both drills: {_some(missing)}"
+    unjudged = [each for row in rows for each in row.columns.values() if each.may_be_worse]
+    if repeats := [each for each in unjudged if each.judgement == "more-repeats"]:
+        yield f"{count(len(repeats), 'figure')} {'needs' if len(repeats) == 1 else 'need'} more repeats"
+    if crowding := next((pair.crowding for pair in pairs if pair.crowding), ""):
+        yield f"the machine was crowded ({crowding}), so times were not compared"
+    elif others := len(unjudged) - len(repeats):
+        yield f"{count(others, 'figure')} could be worse, but cannot be judged"
+    for name, side in (("A", a), ("B", b)):
+        codes = {side.code, *(run.code for each in side.repeats for run in each.runs)}
+        if codes - {ExitCode.VALID, ExitCode.ANOMALY} or any(row.state == "unknown" for row in side.rows):
+            yield f"{name} is incomplete"
+
+
+def _verdict(
+    rows: Sequence[ComparedFailure], new: Sequence[str], gaps: Sequence[str], b: DrillResult
+) -> tuple[ExitCode, str]:
     """Return the exit code and the headline. ``new`` has the anomalies that only B has."""
     figures = [each for row in rows for each in row.columns.values()]
     phrases = [f"B has {listed(new)}, and A has not"] if new else []
-    phrases += [f"B is {each} in {where}" for each in ("worse", "better") if (where := _where(rows, each))]
-    is_worse = bool(new) or any(row.judgement == "worse" for row in rows)
-    if not figures and not is_worse:
-        return ExitCode.UNKNOWN, "Unknown: the drills have measured no failure in common"
+    phrases += [f"B is worse in {where}"] if (where := _where(rows, "worse")) else []
+    code = ExitCode.ANOMALY if phrases else ExitCode.UNKNOWN if gaps else ExitCode.VALID
+    phrases += gaps
+    phrases += [f"B is better in {where}"] if (where := _where(rows, "better")) else []
     if equal := sum(each.judgement == "equal" for each in figures):
         phrases.append(f"{equal} of {count(len(figures), 'figure')} {'is' if equal == 1 else 'are'} equal")
-    if undecided := sum(each.judgement == "more-repeats" for each in figures):
-        phrases.append(f"{undecided} {'needs' if undecided == 1 else 'need'} more repeats")
-    if unknown := sum(each.judgement == "unknown" for each in figures):
+    if unknown := sum(each.judgement == "unknown" and not each.may_be_worse for each in figures):
         phrases.append(f"{unknown} cannot be judged")
-    lacking = [row.failure for row in b.rows if row.state == "unknown"]
-    if lacking:
-        phrases.append(f"B has {count(len(lacking), 'unknown row')}")
-    has_gaps = lacking or any(each.code not in (ExitCode.VALID, ExitCode.ANOMALY) for each in b.repeats)
-    if has_gaps and not lacking:
-        phrases.append("a run of B has no verdict")
-    return ExitCode.ANOMALY if is_worse else ExitCode.UNKNOWN if has_gaps else ExitCode.VALID, "; ".join(phrases)
+    if code == ExitCode.VALID and (skipped := [row.failure for row in rows if not row.columns]):
+        phrases.append(f"neither drill could have {_some(skipped)}")
+    phrases += [f"B had {loss}"] if (loss := loss_phrase(b.repeats)) else []
+    return code, ("Unknown: " if code == ExitCode.UNKNOWN else "") + "; ".join(phrases)
+
+
+def _some(names: Sequence[str]) -> str:
+    return listed([*names[:_NAMED], *([f"{len(names) - _NAMED} more"] if names[_NAMED:] else [])])
 
 
 def _where(rows: Sequence[ComparedFailure], judgement: str) -> str:
     """Name the figures with a judgement: ``store-dies (down, failed) and 2 more``."""
     columns = {row.failure: [name for name, each in row.columns.items() if each.judgement == judgement] for row in rows}
     found = [f"{failure} ({', '.join(names)})" for failure, names in columns.items() if names]
-    return listed(found[:_NAMED] + ([f"{len(found) - _NAMED} more"] if len(found) > _NAMED else []))
+    return _some(found) if found else ""
 
 
 def _method(tests: int) -> list[str]:
@@ -236,7 +268,10 @@ def _method(tests: int) -> list[str]:
         f"Equal: the same test excludes a relevant shift in each direction, at a risk of {RISK:.0%}. It speaks of the"
         " typical repeat, so also read the ranges."
     )
-    rest = "A service that did not return while the fault lasted counts only as a lower bound. A loss needs no test."
+    rest = (
+        "A service that did not return while the fault lasted counts only as a lower bound. A loss in B alone needs no"
+        " test."
+    )
     return [different, equal, rest]
 
 

@@ -21,6 +21,15 @@ _BOUNDS: Final = {  # by unit: how a bound is written, and an example
     "seconds": (r"[0-9.]+(ms|s|m|h)", "a time with its unit, such as 30s or 200ms"),
     "share": (r"(100|[0-9]{1,2}(\.[0-9]+)?)%", "a percentage, such as 5%"),
 }
+_PREDICATES: Final = {  # by column: what a failure did, with a place for the figure
+    "lost": "lost {}",
+    "in-doubt": "left {} in doubt",
+    "down": "stopped writes for {}",
+    "reads-down": "stopped reads for {}",
+    "failed": "made {} of the payments fail",
+    "slow": "had a p99 of {}",
+    "whole-again": "took {} until the replicas were whole again",
+}
 _WORST_FIRST: Final = ("broken", "unknown", "holds")
 _DIGITS: Final = 12  # 7 % is not exactly 7 / 100
 
@@ -82,14 +91,15 @@ class DrillLimit(NamedTuple):
             if others and worst.verdict != "holds":
                 phrases.append(f"{worst.verdict} for {listed(others)}, too")
             without = f", without {listed(left_out)}, which did not run" if left_out else ""
-            phrases.append(f"it covers {count(len(failures), 'failure')}{without}")
+            phrases.append(f"the limit applies to {count(len(failures), 'failure')}{without}")
         verdicts: dict[str, str] = {name: each.verdict for name, each in by_row.items()}
         return LimitOutcome(self.text, self.column, worst.verdict, "; ".join(phrases), verdicts)
 
     def _judge_repeat(self, repeat: Repeat, failure: str) -> _Judged:
         judged = _worst([self._judge_row(row) for row in rows_of([repeat], failure)])
-        if judged.verdict == "broken" and repeat.crowding and self.column != "lost":  # all other columns rest on time
-            return judged._replace(verdict="unknown", why=f"{judged.why}, on a crowded machine: {repeat.crowding}")
+        crowding = repeat.crowding_in(failure)
+        if judged.verdict == "broken" and crowding and self.column != "lost":  # all other columns rest on time
+            return judged._replace(verdict="unknown", why=f"{judged.why}, on a crowded machine: {crowding}")
         return judged
 
     def _judge_row(self, row: Row) -> _Judged:
@@ -108,7 +118,7 @@ class DrillLimit(NamedTuple):
     def _judge_figure(self, subject: str, figure: Figure | None) -> _Judged:
         if figure is None:
             return _Judged("unknown", f"{subject} has no figure for {self.column}")
-        words = f"{subject} had {figure_words(figure, COLUMNS[self.column].unit)}"
+        words = f"{subject} {_PREDICATES[self.column].format(figure_words(figure, COLUMNS[self.column].unit))}"
         if figure.most is None:
             words += ", and service did not return while the fault lasted"
         if self._allows(figure.upper):

@@ -36,6 +36,8 @@ def joined(runs: Sequence[Repeat], failures: Sequence[Sequence[str]]) -> Repeat:
         return runs[0]
     tables = [run.table for run in runs if run.table]
     worst = next(run for run in runs if run.code == worst_code(each.code for each in runs))
+    crowding = next((run.crowding for run in runs if run.crowding), "")
+    calm_rows = [row.failure for run in runs if run.table and not run.crowding for row in run.table.rows]
     return replace(
         worst,
         table=_joined_table(tables, [name for each in failures for name in each], len(failures)) if tables else None,
@@ -43,9 +45,16 @@ def joined(runs: Sequence[Repeat], failures: Sequence[Sequence[str]]) -> Repeat:
         warnings=list(dict.fromkeys(text for run in runs for text in run.warnings)),
         assumed=list(dict.fromkeys(text for run in runs for text in run.assumed)),
         took_s=sum(run.took_s for run in runs),
-        crowding=next((run.crowding for run in runs if run.crowding), ""),
+        crowding=crowding,
+        calm_rows=calm_rows if crowding else [],
         further=[replace(run, table=None) for run in runs if run is not worst],
     )
+
+
+def separated(repeat: Repeat) -> list[Repeat]:
+    """Return the runs that ``joined`` has made into a repeat, without their tables."""
+    took_s = repeat.took_s - sum(run.took_s for run in repeat.further)
+    return [replace(repeat, table=None, took_s=took_s, further=[]), *repeat.further]
 
 
 def _with_folder(table: Table, folder: str) -> Table:

@@ -2,32 +2,30 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
-import itertools
 import secrets
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.drill.folder import repeat_of, result_of, settings_in_files
+from quorumquake.harness.campaigns.drill.folder import runs_in
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
-from quorumquake.harness.campaigns.drill.parts import joined, parts_of
+from quorumquake.harness.campaigns.drill.parts import parts_of
+from quorumquake.harness.campaigns.drill.result import planned_result, repeat_of, settings_in_files, with_runs
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
 from quorumquake.harness.core.disasters import ALL_DISASTERS
 from quorumquake.harness.core.drill_table import FAILURES
-from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, worst_code
-from quorumquake.harness.core.text import count
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, make_latest_beside
-from quorumquake.harness.outcomes.drill import DRILL_RESULT, DrillResult
+from quorumquake.harness.outcomes.drill import DRILL_RESULT, WORKLOAD, DrillResult
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.drill.page import write_drill_page
-
-WORKLOAD: Final = "payments"
 
 
 class PlannedDrill:
@@ -72,31 +70,38 @@ class PlannedDrill:
         self._folder = Path()
 
     def open_folder(self) -> Path:
-        """Create the folder of the drill, and let the runs record into it."""
+        """Create the folder of the drill with its plan, point ``latest`` to it, and let the runs record into it."""
         self._folder = RunFolder.create(Path(self.first.out), "drill", f"seed{self.first.seed}").path
+        make_latest_beside(self._folder)
         self.specs = {name: dataclasses.replace(spec, out=str(self._folder)) for name, spec in self.specs.items()}
+        RunFolder.write_json(self._folder / DRILL_RESULT, self._result({}, has_ended=False))
         return self._folder
 
-    def conclude(self, outcomes: Mapping[str, RunOutcome]) -> DrillResult:
+    def save(self, outcomes: Mapping[str, RunOutcome]) -> None:
+        """Write ``drill.json`` for the runs that have ended so far. If that fails, ``conclude`` reports it."""
+        with contextlib.suppress(EnvironmentFailure):
+            RunFolder.write_json(self._folder / DRILL_RESULT, self._result(outcomes, has_ended=False))
+
+    def conclude(self, outcomes: Mapping[str, RunOutcome], *, has_ended: bool = True) -> DrillResult:
         """Judge the repeats that are among these outcomes, and write ``drill.json`` and the page."""
-        ended = [(spec.seed, outcomes[name]) for name, spec in self.specs.items() if name in outcomes]
-        begun = [(seed, each) for seed, each in ended if each.folder or each.code != ExitCode.INTERRUPTED]
-        runs = [repeat_of(seed, outcome, self._folder) for seed, outcome in begun or ended[:1]]
-        planned = [part.drill or () for part in self.parts]
-        repeats = [joined(list(own), planned) for _, own in itertools.groupby(runs, lambda run: run.seed)]
-        result = result_of(self.parts, repeats, self._folder / REPORT, self.limits, self._of_files)
-        done = f"{len(begun)} of {count(len(self.specs), 'run' if self.parts[1:] else 'repeat')}"
-        if len(begun) < len(ended) and worst_code([result.code, ExitCode.INTERRUPTED]) == ExitCode.INTERRUPTED:
-            result = replace(result, code=ExitCode.INTERRUPTED, headline=f"The drill was interrupted; {done} began")
-        elif len(begun) < len(self.specs):
-            result = replace(result, notes=[f"Only {done} began."])
+        result = self._result(outcomes, has_ended=has_ended)
 
         def write() -> None:
             RunFolder.write_json(self._folder / DRILL_RESULT, result)
-            make_latest_beside(self._folder)
             write_drill_page(result, Path(result.page))
 
         return replace(result, code=try_writing(write, result.code))
+
+    def _result(self, outcomes: Mapping[str, RunOutcome], *, has_ended: bool) -> DrillResult:
+        plan = planned_result(self.parts, self._folder / REPORT, self._of_files, self.repeats)
+        folders = runs_in(self._folder)
+        runs = []
+        for name, spec in self.specs.items():
+            if outcome := outcomes.get(name):
+                if not outcome.folder and (run := folders.get((spec.seed, tuple(spec.drill or ())))):
+                    outcome = replace(outcome, folder=str(run.path))  # its process was killed before it answered
+                runs.append(repeat_of(spec.seed, outcome, self._folder))
+        return with_runs(replace(plan, has_ended=has_ended), runs or plan.repeats, self.limits)
 
 
 def as_outcome(result: DrillResult) -> RunOutcome:

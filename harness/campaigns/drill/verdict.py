@@ -4,72 +4,89 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from quorumquake.checkers.drill.service import has_failures
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.outcomes.drill import FailureSummary, LimitOutcome, Repeat
+from quorumquake.harness.outcomes.drill import DrillResult, Repeat
+from quorumquake.harness.outcomes.drill_summary import known_losses
 
 
-def verdict_of_drill(
-    repeats: Sequence[Repeat],
-    rows: Sequence[FailureSummary],
-    limits: Sequence[LimitOutcome],
-    named: Sequence[str],
-    where: str,
-) -> tuple[ExitCode, str]:
-    """Return the exit code and the headline.
+def verdict_of_drill(drill: DrillResult, shortfall: str, *, is_interrupted: bool) -> tuple[ExitCode, str]:
+    """Return the exit code and the headline, which names any loss.
 
     Args:
-        repeats: at least one.
-        rows: their summaries.
-        limits: the outcomes of the limits.
-        named: the failures that the user chose. Each of them must be measured.
-        where: the cluster, as in `` on a simulated cluster``.
+        drill: it has its repeats, its rows and the outcomes of its limits.
+        shortfall: which of its planned runs it lacks, as a phrase; empty if none.
+        is_interrupted: whether the user has stopped it.
     """
-    of_runs = worst_code(each.code for each in repeats)
-    broken = [each.text for each in limits if each.verdict == "broken"]
-    gap = _gap(rows, limits, named)
-    code = worst_code([of_runs, ExitCode.ANOMALY if broken else ExitCode.UNKNOWN if gap else ExitCode.VALID])
+    where = f" on {drill.tested}"
+    of_runs = worst_code(each.code for each in drill.repeats)
+    broken = [each.text for each in drill.limits if each.verdict == "broken"]
+    gaps = list(filter(None, (_gap(drill), shortfall)))
+    own = ExitCode.ANOMALY if broken else ExitCode.UNKNOWN if gaps else ExitCode.VALID
+    code = worst_code([of_runs, own, ExitCode.INTERRUPTED if is_interrupted else ExitCode.VALID])
+    if code == ExitCode.VALID:
+        return code, f"Valid{where}: {_achieved(drill)}"
     if broken and of_runs != ExitCode.ANOMALY:
         verb = "A limit was" if len(broken) == 1 else f"{len(broken)} limits were"
-        return code, f"{verb} broken{where}: {listed(broken)}"
-    if of_runs != ExitCode.VALID:
-        return code, _of_runs([each for each in repeats if each.code == of_runs], len(repeats))
-    if gap:
-        return code, f"Unknown{where}: {gap}"
-    return code, f"Valid{where}: {_achieved(repeats, rows, limits)}"
+        words = f"{verb} broken{where}: {listed(broken)}"
+    elif code == ExitCode.INTERRUPTED:
+        words = "; ".join(filter(None, (f"The drill{where} was interrupted", shortfall)))
+    elif code == ExitCode.UNKNOWN and gaps:
+        words = f"Unknown{where}: {'; '.join(gaps)}"
+    else:
+        words = _of_runs([each for each in drill.repeats if each.code == of_runs], len(drill.repeats), where)
+    return code, "; ".join(filter(None, (words, loss_phrase(drill.repeats))))
 
 
-def _gap(rows: Sequence[FailureSummary], limits: Sequence[LimitOutcome], named: Sequence[str]) -> str:
+def _gap(drill: DrillResult) -> str:
     """Say what the drill should have shown and has not; empty if there is nothing."""
+    rows = drill.rows
+    lacking = [row for row in rows if row.state == "unknown" or (row.state == "skipped" and row.failure in drill.named)]
     if all(not row.measured for row in rows):
-        return "no failure was measured"
-    lacking = [row for row in rows if row.state == "unknown" or (row.state == "skipped" and row.failure in named)]
+        has_reason = lacking and any(each.table for each in drill.repeats)
+        return "no failure was measured" + (f", because {lacking[0].why}" if has_reason else "")
     if lacking:
         which = listed([row.failure for row in lacking]) if len(lacking) < 4 else count(len(lacking), "failure")
         always = " in every repeat" if any(row.measured for row in lacking) else ""
         return f"{which} {'was' if len(lacking) == 1 else 'were'} not measured{always}"
-    undecided = [each.text for each in limits if each.verdict == "unknown"]
+    undecided = [each.text for each in drill.limits if each.verdict == "unknown"]
     return f"the drill does not decide {listed(undecided)}" if undecided else ""
 
 
-def _of_runs(worst: Sequence[Repeat], repeats: int) -> str:
+def _of_runs(worst: Sequence[Repeat], repeats: int, where: str) -> str:
     first = worst[0]
-    if first.code == ExitCode.INTERRUPTED:
-        words = "The drill was interrupted"
-    else:
-        words = f"The drill failed: {first.summary.rstrip('.')}" if first.verdict == "failed" else first.headline
+    words = f"The drill failed{where}: {first.summary.rstrip('.')}" if first.verdict == "failed" else first.headline
     return words if repeats == 1 else f"{words} ({len(worst)} of {repeats} repeats)"
 
 
-def _achieved(repeats: Sequence[Repeat], rows: Sequence[FailureSummary], limits: Sequence[LimitOutcome]) -> str:
-    measured = sum(row.state == "measured" for row in rows)
-    total = f"{measured} of {len(rows)} failures" if measured < len(rows) else count(measured, "failure")
-    phrases = [f"{total} measured" + (f" {len(repeats)} times" if len(repeats) > 1 else "")]
-    lost = [each.table.lost if each.table else None for each in repeats]
-    if transfers := sum(each.count for each in lost if each):  # --known has accepted that
-        phrases.append(f"{count(transfers, 'transfer')} lost")
-    else:
-        phrases.append("nothing lost" if all(lost) else "losses unknown")
-    if limits:
-        phrases.append(f"{count(len(limits), 'limit')} kept")
-    return "; ".join([", ".join(phrases), *dict.fromkeys(phrase for each in repeats for phrase in each.assumed)])
+def loss_phrase(repeats: Sequence[Repeat]) -> str:
+    """Name the lost and the torn transfers; empty if none is known."""
+    lost = known_losses(repeats).count
+    rows = [row for each in repeats if each.table for row in each.table.rows]
+    torn = sum(row.aftermath.torn.count for row in rows if row.aftermath and row.aftermath.torn)
+    phrases = [f"{count(number, 'transfer')} {how}" for number, how in ((lost, "lost"), (torn, "torn")) if number]
+    in_disasters = sum(row.lost.count for row in rows if row.aftermath and row.lost)
+    is_permitted = in_disasters == lost and all(each.code == ExitCode.VALID and not each.anomalies for each in repeats)
+    return listed(phrases) + (", which TiKV permits" if is_permitted else "") if phrases else ""
+
+
+def _achieved(drill: DrillResult) -> str:
+    repeats, rows = drill.repeats, drill.rows
+    skipped = [row.failure for row in rows if row.state != "measured"]
+    total = f"{len(rows) - len(skipped)} of {len(rows)} failures" if skipped else count(len(rows), "failure")
+    is_audited = all(each.table and each.table.lost for each in repeats)
+    phrases = [
+        f"{total} measured" + (f" {len(repeats)} times" if len(repeats) > 1 else ""),
+        loss_phrase(repeats) or ("nothing lost" if is_audited else "losses unknown"),
+        *([f"{count(len(drill.limits), 'limit')} kept"] if drill.limits else []),
+    ]
+    remarks = [*_failures_of_baseline(repeats), *(phrase for each in repeats for phrase in each.assumed)]
+    remarks += [f"not run: {', '.join(skipped)}"] if skipped else []
+    return "; ".join([", ".join(phrases), *dict.fromkeys(remarks)])
+
+
+def _failures_of_baseline(repeats: Sequence[Repeat]) -> list[str]:
+    baselines = [each.table.baseline for each in repeats if each.table and each.table.baseline]
+    shares = [each.failed / each.due for each in baselines if has_failures(each)]
+    return [f"{max(shares):.0%} of the payments failed even without a fault"] if shares else []

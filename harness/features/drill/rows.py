@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from quorumquake.checkers.drill.service import why_no_baseline
 from quorumquake.cluster.api.lookout import Lookout
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.drill_record import Baseline, Begin, Ended, Entry, Skipped, Started
@@ -79,7 +80,7 @@ class Rows:
         """Carry out all rows, or skip them. ``of_clients`` has the settings of the clients, for the record."""
         self._timers, settings = await self._lookout.timers()
         self._record(Begin(self._clock.now(), [row.name for row in plan.rows], payments, {**settings, **of_clients}))
-        why_spoilt = await self._take_baseline(plan.baseline_ns)
+        why_spoilt = await self._take_baseline(plan.baseline_ns, payments)
         last = [row for row in plan.rows if not row.why_not][-1]
         for number, row in enumerate(plan.rows, start=1):
             title = f"{number} of {len(plan.rows)}: {lower_first(FAILURES[row.name])}"
@@ -90,12 +91,12 @@ class Rows:
                     continue
                 except NotApplicable as reason:
                     why_not = str(reason)
-            self._record(Skipped(self._clock.now(), row.name, why_not, is_spoilt=bool(why_spoilt) and not row.why_not))
+            is_spoilt = bool(why_spoilt) and not row.why_not
+            is_named = row.name == UPGRADE or row.name in (self._run.features.spec.drill or ())
+            self._record(Skipped(self._clock.now(), row.name, why_not, is_spoilt, is_named))
             self._run.watcher.say(f"{title}: not tried, because {why_not}")
-        if self._watch.evicted and not self._run.features.spec.cluster_choice.new_servers:
-            self._run.warn(f"after the drill, PD still keeps {listed(self._watch.evicted)} evicted as slow")
 
-    async def _take_baseline(self, length_ns: int) -> str:
+    async def _take_baseline(self, length_ns: int, rate: float) -> str:
         """Let the clients warm up, and record the baseline. Return why no failure can follow; empty if one can."""
         await self._clock.sleep_until(WARM_UP_NS)
         if why_not := await self._recovery.before_baseline():
@@ -105,7 +106,8 @@ class Rows:
         await self._pause(length_ns)
         end = self._clock.now()
         self._record(Baseline(start, end, self._watch.facts(is_real=not self._run.cluster.deterministic)))
-        return "" if self._service.end_baseline(end - start) else "no payment succeeded before the first failure"
+        due = max(int(rate * (end - start) / SECOND), 1)
+        return why_no_baseline(due, due - self._service.end_baseline(end - start), rate)
 
     async def _carry_out_row(self, row: PlannedFailure, title: str, *, is_last: bool) -> str:
         """Carry out a failure and wait. Return why it spoils later rows; raise NotApplicable if it cannot begin."""

@@ -30,6 +30,7 @@ class ServiceLevel:
     def __init__(self) -> None:
         self._recent: deque[Payment] = deque()
         self._usual: Counter[int] = Counter()
+        self._usual_payments = 0
         self._baseline_ns = 0  # its length, once it is over
 
     def note(self, payment: Payment) -> None:
@@ -39,15 +40,17 @@ class ServiceLevel:
             self._recent.popleft()
         if payment.is_ok and not self._baseline_ns:
             self._usual.update(payment.accounts)
+            self._usual_payments += 1
 
     def begin_baseline(self) -> None:
         """Forget the successes so far."""
         self._usual.clear()
+        self._usual_payments = 0
 
-    def end_baseline(self, length_ns: int) -> bool:
-        """Keep the successes since ``begin_baseline`` as the usual ones, and return whether there were any."""
+    def end_baseline(self, length_ns: int) -> int:
+        """Keep the successes since ``begin_baseline`` as the usual ones, and return their number."""
         self._baseline_ns = length_ns
-        return bool(self._usual)
+        return self._usual_payments
 
     def why_not_back(self, regions: Sequence[SeenRegion], since: int, now: int) -> str:
         """Return what the last seconds lack, as a phrase; empty if nothing. Payments due before ``since`` are late."""

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from quorumquake.harness.campaigns.drill.folder import result_of
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
+from quorumquake.harness.campaigns.drill.result import planned_result, with_repeats
 from quorumquake.harness.core.drill_table import Down, Row, Seconds, Service, Table, Transfers
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.outcomes.drill import Repeat
@@ -34,4 +34,5 @@ def repeat(*rows, code=ExitCode.VALID, lost=0, payments=20.0, anomalies=()):
 
 def drill(*repeats, limits=(), only="all", **options):
     spec = make_spec("payments", drill=only, seed=1, **options)
-    return result_of([spec], repeats, Path("report.html"), [DrillLimit.read(text) for text in limits], {})
+    planned = planned_result([spec], Path("report.html"), {}, 0)
+    return with_repeats(planned, repeats, [DrillLimit.read(text) for text in limits])

@@ -3,13 +3,16 @@
 import json
 import shutil
 import xml.etree.ElementTree as ET
+from contextlib import nullcontext
 
 import pytest
 
+from quorumquake.harness.campaigns.drill import command
 from quorumquake.harness.campaigns.drill.plan import PlannedDrill
 from quorumquake.harness.campaigns.gate import _drills, read_gate, run_gate
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.cli.parser import invoke
+from quorumquake.harness.core.drill_table import Service, Table
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.clusters import without_engine
@@ -88,7 +91,7 @@ def test_a_gate_has_a_drill_for_each_version_and_one_for_the_upgrade(tmp_path):
 
 
 def test_repeats_that_an_interruption_prevented_are_no_runs_and_no_pass(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorumquake.harness.campaigns.drill.folder.table_of", lambda _: repeat(row()).table)
+    monkeypatch.setattr("quorumquake.harness.campaigns.drill.result.table_of", lambda _: repeat(row()).table)
     planned = PlannedDrill({"repeat": 3, "out": str(tmp_path)}, [])
     valid = RunOutcome(ExitCode.VALID, str(planned.open_folder() / "run"), "", "")
     result = planned.conclude(dict(zip(planned.specs, [valid, INTERRUPTED_OUTCOME, INTERRUPTED_OUTCOME], strict=True)))
@@ -116,7 +119,7 @@ def test_a_drill_is_repeated_limited_reported_and_compared(tmp_path):
     assert (first / "drill.html").is_file()
 
     compared = quorumquake("compare", first, second, "--format", "json", "--out", tmp_path / "page.html")
-    assert compared.returncode == ExitCode.VALID
+    assert compared.returncode == ExitCode.UNKNOWN
     assert json.loads(compared.stdout)["rows"][0]["columns"]["failed"]["judgement"] == "more-repeats"
     assert (tmp_path / "page.html").is_file()
     for other in (first, tmp_path / "runs"):  # a run of the same drill, and no drill
@@ -148,3 +151,19 @@ def test_a_gate_keeps_its_budget_and_its_own_limits_apart_from_the_drill(tmp_pat
         "drill": ["error"],
         "drill: store-dies": [],
     }
+
+
+def test_no_run_follows_a_dead_baseline(tmp_path, monkeypatch):
+    def run_trials(trials, *_):
+        begun.extend(trials)
+        return dict.fromkeys(trials, RunOutcome(ExitCode.UNKNOWN, str(tmp_path), "", ""))
+
+    begun = []
+    dead = Table(20, [], Service(600, 598, 0, None, None))
+    monkeypatch.setattr(command, "processes", lambda **_: nullcontext())
+    monkeypatch.setattr(command, "run_trials", run_trials)
+    monkeypatch.setattr(command, "table_of", lambda _: dead)
+    planned = PlannedDrill({"cluster": "docker", "client": "client-go", "repeat": 3, "out": str(tmp_path)}, [])
+    planned.open_folder()
+    command._run_in_turn(planned)
+    assert len(begun) == 1

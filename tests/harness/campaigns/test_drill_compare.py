@@ -9,6 +9,7 @@ from scipy.stats import mannwhitneyu
 
 from quorumquake.harness.campaigns.drill.compare import comparison_of
 from quorumquake.harness.campaigns.drill.rank_test import judge_shift
+from quorumquake.harness.core.drill_table import Row
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.outcomes.drill import Figure
 from tests.harness.campaigns.drill_cases import SKIPPED, SPOILT, drill, repeat, row
@@ -152,3 +153,31 @@ def test_the_times_of_a_crowded_machine_are_not_compared():
     slow, lossy = (replace(repeat(row(down=(20, 20.5), lost=lost)), crowding="others") for lost in (0, 1))
     assert compared(old, drill(*[slow] * 5)).code == ExitCode.UNKNOWN
     assert compared(old, drill(*[lossy] * 5)).code == ExitCode.ANOMALY
+
+
+def test_figures_that_need_more_repeats_are_no_pass():
+    comparison = compared(drill(repeat(row())), drill(repeat(row())))
+    assert (comparison.code, comparison.headline[:7]) == (ExitCode.UNKNOWN, "Unknown")
+
+
+@pytest.mark.parametrize("other", [[row()], [row(), Row("pd-dies", "skipped", "PD has 1 member")]])
+def test_a_row_that_only_one_side_has_measured_is_named_and_no_pass(other):
+    whole, partial = drill(*[repeat(row(), row("pd-dies"))] * 8), drill(*[repeat(*other)] * 8)
+    for comparison in (compared(whole, partial), compared(partial, whole)):
+        assert comparison.code == ExitCode.UNKNOWN
+        assert "pd-dies" in comparison.headline
+
+
+@pytest.mark.parametrize("changes", [{"whole_again": None}, {"state": "until-repair"}])
+def test_what_only_b_lacks_is_no_pass_and_what_both_lack_is_named(changes):
+    sound, lacking = (drill(*[repeat(each, SKIPPED)] * 8) for each in (row(), row(**changes)))
+    assert compared(sound, lacking).code == ExitCode.UNKNOWN
+    alike = compared(lacking, lacking)
+    assert alike.code == ExitCode.VALID
+    assert all(words in alike.headline for words in ("1 cannot be judged", "disk-full"))
+
+
+def test_if_both_drills_lose_transfers_their_numbers_are_compared():
+    few, many = (drill(*[repeat(row("majority-lost", lost=lost), lost=lost)] * 8) for lost in (30, 300))
+    assert (compared(few, many).code, compared(few, few).code) == (ExitCode.ANOMALY, ExitCode.VALID)
+    assert "240 transfers lost" in compared(few, few).headline

@@ -6,8 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
+from quorumquake.harness.campaigns.drill.parts import joined
 from quorumquake.harness.campaigns.drill.plan import as_outcome
-from quorumquake.harness.core.drill_table import Down, Seconds
+from quorumquake.harness.core.drill_table import Down, Seconds, Service
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.outcomes.drill import Figure
 from quorumquake.reports.ci_output import junit
@@ -137,3 +138,29 @@ def test_a_crowded_machine_breaks_no_limit_of_time_but_excuses_no_loss():
     crowded = replace(repeat(row(lost=1)), crowding="other programs took 50% of the run's cores")
     result = drill(crowded, limits=["down < 5s", "down < 15s", "lost <= 0"])
     assert [each.verdict for each in result.limits] == ["unknown", "holds", "broken"]
+
+
+def test_crowding_in_the_run_of_a_disaster_excuses_no_row_of_another_run():
+    calm = repeat(row(down=(60, 61)))
+    crowded = replace(repeat(row("majority-lost", (60, 61))), crowding="other programs took 50% of the run's cores")
+    result = drill(joined([calm, crowded], [("store-dies",), ("majority-lost",)]), limits=["down < 15s"])
+    assert result.code == ExitCode.ANOMALY
+    assert result.limits[0].rows == {"store-dies": "broken", "majority-lost": "unknown"}
+
+
+@pytest.mark.parametrize(("rows", "limits"), [([], []), ([], ["down < 1s"]), ([SPOILT], [])])
+def test_every_headline_names_a_loss(rows, limits):
+    result = drill(repeat(row("majority-lost", lost=30), *rows, lost=None), limits=limits)
+    assert "30 transfers lost" in result.headline
+
+
+def test_a_valid_headline_names_the_rows_that_did_not_run_and_failures_without_a_fault():
+    measured = repeat(row(), SKIPPED)
+    result = drill(replace(measured, table=replace(measured.table, baseline=Service(600, 60, 0, 2.0, 2.9))))
+    assert result.code == ExitCode.VALID
+    assert all(words in result.headline for words in ("disk-full", "10%"))
+
+
+def test_a_limit_says_what_the_figure_means():
+    (limit,) = drill(repeat(row(), row("majority-lost", lost=30), lost=30), limits=["lost <= 0"]).limits
+    assert limit.why == "majority-lost lost 30 transfers; the limit applies to 2 failures"

@@ -1,6 +1,7 @@
 """The course of a drill on the simulated cluster, whose PD is scripted where the simulation has no slow stores."""
 
 import asyncio
+import itertools
 import signal
 from collections import Counter
 from typing import NamedTuple
@@ -11,11 +12,13 @@ import pytest
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.lookout import SeenRegion
 from quorumquake.cluster.sim import cluster as simulation
+from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.faults import SimFaults
 from quorumquake.cluster.sim.lookout import SimLookout
 from quorumquake.harness.config.cluster_choice import ClusterChoice
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.drill_record import DRILL, Baseline, Ended, Event, Regions, Skipped, Started
+from quorumquake.harness.core.drill_table import DRILL_CHECKER
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.drill import recovery
@@ -24,6 +27,7 @@ from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.live import record_run, simulate_run
 from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.stored import judge
 
 FIRST_FAULT_S = 20  # after the warm-up and the shortest baseline
 
@@ -246,3 +250,35 @@ def test_the_baseline_is_back_only_if_every_region_serves(succeeds, late_s, lack
     why_not = service.why_not_back(regions, 10 * SECOND, 20 * SECOND)
     assert lack in why_not
     assert bool(why_not) == bool(lack)
+
+
+def verdict_of(plan):
+    """Return the verdict of the drill's checker, and the faults."""
+    history = simulate_run(plan)
+    [verdict] = [each for each in judge(history, plan.spec).verdicts if each.checker == DRILL_CHECKER]
+    return verdict, faults_of(history)
+
+
+def test_a_dead_baseline_stops_the_drill_and_names_a_lower_rate(monkeypatch):
+    async def begin(self, *arguments, begin=SimStore.begin, **options):
+        if 5 < now_s() < 25 and next(calls) % 10:
+            await asyncio.sleep(4)  # longer than the deadline of a payment
+        return await begin(self, *arguments, **options)
+
+    calls = itertools.count()
+    monkeypatch.setattr(SimStore, "begin", begin)
+    verdict, faults = verdict_of(plan_of("store-dies", payments=8))
+    assert (verdict.valid, faults) == ("unknown", [])
+    assert "--payments 2" in verdict.note
+
+
+def test_a_slow_baseline_stops_nothing():
+    verdict, faults = verdict_of(plan_of("slow-network", latency=80))
+    assert (verdict.valid, len(faults)) == (True, 1)
+    assert verdict.details["table"]["baseline"]["p50"] > 0.3
+
+
+def test_a_named_failure_that_cannot_run_makes_the_run_unknown():
+    verdict, _ = verdict_of(plan_of("slow-network,disk-hangs"))
+    assert verdict.valid == "unknown"
+    assert "disk-hangs" in verdict.note
