@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.hosts.host import MachineLimits
-from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.versions import check_tags
 from quorumquake.cluster.tikv_in_docker import DockerCluster
@@ -31,7 +30,6 @@ class AssumedDockerCluster(DockerCluster):
             check_tags(options.version, tag)
         no_engine: Any = None
         super().__init__(no_engine, ClusterLayout.of("assumed", options), "for a run", client, *later_releases)
-        self.networks = NodeNetworks(self.reachable)
 
     def _find_limits(self) -> MachineLimits:
         return MachineLimits()

@@ -11,8 +11,19 @@ from quorumquake.cluster.api import OnStep
 from quorumquake.cluster.hosts.docker.binary_image import digest_of, ensure_image_of, files_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import ensure_images, image_id
+from quorumquake.cluster.hosts.docker.local_images import hold_tag
 from quorumquake.cluster.tikv.layout import PROGRAMS
 from quorumquake.harness.config.image_names import LOCAL_TAG
+
+
+async def name_images(names: Mapping[str, str], binaries: Mapping[str, Path], version: str, on_step: OnStep) -> str:
+    """Stand in for ``make_images`` in a dry run: examine the binaries, and return a tag that no image has."""
+    tag = f"{LOCAL_TAG}not-made"
+    for role, path in binaries.items():
+        files_of(path, PROGRAMS[role])
+    for role, name in names.items():
+        on_step(f"a run would make an image of {binaries.get(role) or f'{name}:{version}'}; this plan calls it {tag}")
+    return tag
 
 
 async def make_images(names: Mapping[str, str], binaries: Mapping[str, Path], version: str, on_step: OnStep) -> str:
@@ -30,6 +41,7 @@ async def make_images(names: Mapping[str, str], binaries: Mapping[str, Path], ve
         await ensure_images(engine, list(released.values()), "choose another --version, or give both binaries")
         contents = [*map(digest_of, built.values()), *[await image_id(engine, each) for each in released.values()]]
         tag = LOCAL_TAG + hashlib.sha256(" ".join(contents).encode()).hexdigest()[:12]
+        hold_tag(tag)
         for role, name in names.items():
             on_step(f"using {binaries.get(role) or released[role]} as {name}:{tag}")
             if role in built:

@@ -34,11 +34,11 @@ from quorumquake.cluster.hosts.docker import locality, remote
 from quorumquake.cluster.hosts.docker.backup_folder import SharedBackupFolder
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.events import find_events
-from quorumquake.cluster.hosts.docker.helper import try_commands
 from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec
 from quorumquake.cluster.hosts.docker.images import ensure_images, image_id, run_once
 from quorumquake.cluster.hosts.docker.logs import ContainerLogs
 from quorumquake.cluster.hosts.docker.memory_plan import MemoryPlan
+from quorumquake.cluster.hosts.docker.network_trial import network_trial
 from quorumquake.cluster.hosts.docker.objects import (
     BACKUP_FOLDER,
     create_network,
@@ -139,8 +139,7 @@ class DockerCluster(TikvCluster):
         self._counters = StoreCounters(layout.image("tikv") if origin == "for a run" else "")
         self._logs = ContainerLogs(self.hosts, self._remote)
         events = self._remote.find_events if self._remote else partial(find_events, engine, layout.name)
-        trial = partial(try_commands if shares_machine else remote.try_commands, engine)
-        super().__init__(list(self.hosts.values()), client, events, trial)
+        super().__init__(list(self.hosts.values()), client, events, network_trial(engine, is_local=shares_machine))
         self.meter.shared = False
         self.api.location_keys = layout.options.labels.keys if layout.options.labels else ()
         self.servers.diagnose = self._diagnose

@@ -10,13 +10,14 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.text import escaped, printable
+from quorumquake.harness.core.text import escaped, printable, upper_first
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports.console import table_row, text_cell
 from quorumquake.reports.drill.junit import add_rows
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.many_runs import (
     bugs_lines,
+    effort_facts,
     known_in,
     outcomes_headline,
     reported_in,
@@ -30,13 +31,18 @@ _ANNOTATIONS: Final = 10  # GitHub shows no more of a step
 _WORST: Final = ("anomaly", "broken limit", "failed", "unknown", "interrupted")  # the worst first
 
 
-def junit(outcomes: Mapping[str, RunOutcome]) -> bytes:
+def junit(outcomes: Mapping[str, RunOutcome], tested: str = "") -> bytes:
     """Return the outcomes in the XML format of JUnit, which most CI systems read.
 
     Each entry of ``--known`` is a skipped test, because CI systems list those: so a known bug is not forgotten.
-    Each finding that is only reported is a skipped test, too. Each row of a drill is a test.
+    Each finding that is only reported is a skipped test, too. So is each run that a budget has dropped. Each row of
+    a drill is a test. The properties of the suite have ``tested``, which names the cluster, and the servers' versions.
     """
     suite = ET.Element("testsuite", name="quorumquake", tests=str(len(outcomes)))
+    if facts := _tested_facts(outcomes, tested):
+        properties = ET.SubElement(suite, "properties")
+        for name, fact in facts.items():
+            ET.SubElement(properties, "property", name=name, value=fact)
     for name, outcome in outcomes.items():
         case = ET.SubElement(
             suite, "testcase", classname="quorumquake", name=printable(name), time=f"{outcome.took_s:.1f}"
@@ -50,6 +56,9 @@ def junit(outcomes: Mapping[str, RunOutcome]) -> bytes:
             ET.SubElement(case, "system-out").text = "\n".join(lines)
         if outcome.drill:
             add_rows(suite, name, outcome.drill)
+        for run in outcome.dropped or ():
+            case = ET.SubElement(suite, "testcase", classname="quorumquake", name=printable(run), time="0")
+            ET.SubElement(case, "skipped", type="budget", message=printable(outcome.summary, _TEXT))
     reported = reported_in(outcomes.values())
     for each in reported:
         name = printable(f"{each.status}: {each.title}", _TEXT)
@@ -67,8 +76,19 @@ def junit(outcomes: Mapping[str, RunOutcome]) -> bytes:
     return ET.tostring(suite, encoding="utf-8", xml_declaration=True)
 
 
-def annotate_github(outcomes: Mapping[str, RunOutcome]) -> None:
-    """In a job of GitHub Actions, annotate it with the worst runs, and add a table of all runs to its summary."""
+def _tested_facts(outcomes: Mapping[str, RunOutcome], tested: str) -> dict[str, str]:
+    """Return by name what was tested, and which versions real servers have reported."""
+    facts = {"tested": tested, "versions": effort_facts(outcomes.values()).get("versions", "")}
+    return {name: printable(fact, _TEXT) for name, fact in facts.items() if fact}
+
+
+def annotate_github(
+    outcomes: Mapping[str, RunOutcome], tested: str = "", limits: Mapping[str, str] | None = None
+) -> None:
+    """In a job of GitHub Actions, annotate it with the worst runs, and add a table of all runs to its summary.
+
+    The summary also has ``tested``, which names the cluster, and the ``limits`` of a gate with their worst figures.
+    """
     if os.environ.get("GITHUB_ACTIONS") != "true":
         return
     bad = [(name, outcome) for name, outcome in outcomes.items() if outcome.code != ExitCode.VALID]
@@ -85,24 +105,36 @@ def annotate_github(outcomes: Mapping[str, RunOutcome]) -> None:
     for warning in filter(None, (entry.warning() for entry in entries)):
         _annotate("warning", "known anomalies", escaped(warning))
     if path := os.environ.get("GITHUB_STEP_SUMMARY"):
-        lines = [
-            f"### {outcomes_headline(outcomes)}",
-            "",
-            "| run | verdict | why |",
-            "|---|---|---|",
-        ]
-        for name, outcome in outcomes.items():
-            known = known_labels(outcome.known)
-            limits = [f"known: {known}", *outcome.assumed] if known else outcome.assumed
-            why = limits if outcome.code == ExitCode.VALID else [_why(outcome)]
-            lines.append(_row(name, outcome.verdict, "; ".join([*why, *_remarks(outcome)])))
-        if entries:
-            lines += ["", "| known | |", "|---|---|"]
-            lines += [_row(each.name, each.problem() or each.words(len(outcomes))) for each in entries]
-        for line in bugs_lines(outcomes.values()):
-            lines += ["", f"Known bugs: {text_cell(printable(line, _TEXT))}"]
         with Path(path).open("a", encoding="utf-8") as file:
-            file.write("\n".join([*lines, "", ""]))
+            file.write("\n".join([*_summary_lines(outcomes, tested, limits or {}), "", ""]))
+
+
+def _summary_lines(outcomes: Mapping[str, RunOutcome], tested: str, limits: Mapping[str, str]) -> list[str]:
+    lines = [f"### {outcomes_headline(outcomes)}", ""]
+    for name, fact in _tested_facts(outcomes, tested).items():
+        lines += [f"{upper_first(name)}: {text_cell(fact)}", ""]
+    lines += ["| run | verdict | why |", "|---|---|---|"]
+    for name, outcome in outcomes.items():
+        known = known_labels(outcome.known)
+        caveats = [f"known: {known}", *outcome.assumed] if known else outcome.assumed
+        why = caveats if outcome.code == ExitCode.VALID and not outcome.dropped else [_why(outcome)]
+        lines.append(_row(name, outcome.verdict, "; ".join([*why, *_remarks(outcome)])))
+    if rows := [*(_row(text, figure) for text, figure in limits.items()), *_limits_of_drills(outcomes)]:
+        lines += ["", "| limit | measured |", "|---|---|", *rows]
+    if entries := known_in(outcomes.values()):
+        lines += ["", "| known | |", "|---|---|"]
+        lines += [_row(each.name, each.problem() or each.words(len(outcomes))) for each in entries]
+    for line in bugs_lines(outcomes.values()):
+        lines += ["", f"Known bugs: {text_cell(printable(line, _TEXT))}"]
+    return lines
+
+
+def _limits_of_drills(outcomes: Mapping[str, RunOutcome]) -> list[str]:
+    return [
+        _row(f"{name}: {limit.text}", f"{limit.verdict}: {limit.why}")
+        for name, outcome in outcomes.items()
+        for limit in (outcome.drill.limits if outcome.drill else ())
+    ]
 
 
 def _why(outcome: RunOutcome) -> str:

@@ -21,6 +21,8 @@ def contract_text(result: ContractResult) -> str:
         for number, line in enumerate(each.last_lines):
             page.entry("" if number else "  stderr", line.expandtabs(2))
     page.blank()
+    if result.tested:
+        page.entry("tested", f"on {result.tested}")
     if result.failure:
         page.entry("cluster", result.failure)
     page.entry("passed", ", ".join(result.passed) or "none")

@@ -40,9 +40,11 @@ def runs_headline(verdicts: Sequence[str], found: Sequence[str] = ()) -> str:
 
 def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
     """Return ``runs_headline`` for these runs, and say if they have missed what a gate or a drill requires."""
-    runs = [each for each in outcomes.values() if not each.missing and not each.drill]
+    runs = [each for each in outcomes.values() if not (each.missing or each.drill or each.dropped)]
     found = [finding.name for each in runs if each.verdict == "anomaly" for finding in each.findings]
     missed = "; the gate requires more" if any(each.missing for each in outcomes.values()) else ""
+    if dropped := sum(len(each.dropped or ()) for each in outcomes.values()):
+        missed += f"; the budget dropped {dropped:,} more"
     drills = {each.verdict for each in outcomes.values() if each.drill}
     missed += "".join(words for verdict, words in _OF_DRILLS.items() if verdict in drills)
     return runs_headline([each.verdict for each in runs], found) + missed
@@ -54,7 +56,7 @@ def missed_by_all(outcomes: Iterable[RunOutcome]) -> str:
     return missed_words(total_reach(tables), " in any valid run") if tables else ""
 
 
-def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
+def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str = "") -> str:
     """Return a summary, and an explanation of each run that is not valid."""
     page = Page()
     page.add(
@@ -76,9 +78,10 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
     left_out = Counter(name for outcome in outcomes.values() for name in outcome.left_out or ())
     page.add(left_out_words([f"{name} in {count(runs, 'run')}" for name, runs in left_out.most_common()]))
     page.add(missed_by_all(outcomes.values()))
+    page.add(tested and f"tested: {tested}")
     _add_remarks(page, list(outcomes.values()))
     for name, outcome in outcomes.items():
-        if outcome.code not in (ExitCode.VALID, ExitCode.INTERRUPTED):
+        if outcome.dropped or outcome.code not in (ExitCode.VALID, ExitCode.INTERRUPTED):
             page.blank()
             page.add(f"{name}: {outcome.headline}")
             page.add(printable(outcome.summary, _TEXT), indent=2)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.outcomes.real_shrink import ENOUGH_FAILURES, FRESH_RUNS, PROGRAM, ShrinkResult, TriedVariant
 
@@ -47,5 +48,5 @@ def shrink_text(result: ShrinkResult) -> str:
     lines += [f"also found: {printable(sort)}, in {folder}" for sort, folder in result.other_findings.items()]
     lines.append(f"repeat:     {result.repeat}")
     if best.folders:
-        lines.append(f"hand over:  quorumquake bug-report {best.folders[-1]}")
+        lines.append(f"hand over:  {command_text('bug-report', best.folders[-1])}")
     return "\n".join(lines)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
@@ -11,9 +12,13 @@ from quorumquake.harness.core.text import (
     escaped,
 )
 from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.console import as_json
 from quorumquake.reports.model_table import boundary, sql_levels
+from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.upgrade import placed
+
+_TESTED: Final = ("service", "database", "cluster", "versions", "upgrade")
 
 
 def results_json(
@@ -39,6 +44,9 @@ def results_json(
         "run": run and str(run),
         "report": report and str(report),
     }
+    if run:
+        facts = run_facts(RunFolder(run))
+        content["tested"] = "; ".join(facts[name] for name in _TESTED if name in facts)
     for verdict in verdicts:
         del verdict["models"], verdict["took_s"]
     return escaped(as_json(content | ({"error": error} if error else {})))

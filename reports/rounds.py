@@ -45,6 +45,8 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
         for each in summary.blind
     ]
     facts = _of_pull_request(summary) | (changed_facts(summary.changed_lines) if summary.changed_lines else {})
+    if summary.tested:
+        facts["cluster"] = summary.tested
     if total_s := summary.testing_s + summary.overhead_s:
         share = f"{summary.overhead_s / total_s:.0%}"
         facts["time"] = f"{length(round(total_s * SECOND))}, of which {share} for starting, stopping and checking"
@@ -133,6 +135,7 @@ def _in_short(summary: RoundsSummary) -> str:
     add_leading_finding(screen, overview.findings, summary.exit_code)
     add_finding_notices(screen, overview.findings)
     add_known_notices(screen, summary.known, "round")
+    screen.fact("cluster", summary.tested, 1)
     if summary.testing_s:
         workloads = [name for name, _ in Counter(each.workload for each in summary.progress).most_common()]
         screen.fact("tested", some_of(workloads, f"{length(round(summary.testing_s * SECOND))} of "))

@@ -48,12 +48,14 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
 
 
 def tested_build(folder: RunFolder) -> str:
-    """Return the seed of a run, and the servers that it has tested if they are real: ``seed 7, on TiKV 8.5.4``."""
+    """Return a run's seed, and its servers if they are real: ``seed 7, on TiKV 8.5.4 in Docker``."""
     spec = read_if_sound(folder.spec, dict[str, Any]) or {}
     about = _table(spec.get("description"))
     versions = sorted({each.lstrip("v") for each in store_versions(about.get("stores")) if each})
     tikv = f"TiKV {listed(versions)}" if versions and about.get("kind") != "simulated" else ""
-    servers = about.get("server") or tikv
+    cluster = parse_cluster(str(spec.get("cluster", "")))
+    where = " in Docker" if cluster.new_servers else f" at {printable(spec.get('cluster', ''), _NAME)}"
+    servers = about.get("server") or (tikv + where if tikv and cluster.title else tikv)
     return ", ".join(filter(None, (f"seed {spec['seed']}" if "seed" in spec else "", servers and f"on {servers}")))
 
 

@@ -28,8 +28,11 @@ from quorumquake.reports.reach import unseen_words
 from quorumquake.reports.release_bugs import KNOWN_BUGS
 
 
-def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str) -> str:
-    """Return the outcome of many runs in short. ``tested`` names their workloads and their cluster."""
+def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str, index: Path | None = None) -> str:
+    """Return the outcome of many runs in short.
+
+    ``tested`` names their workloads and their cluster. ``index`` is the folder to index, by default that of the runs.
+    """
     screen = FirstScreen(outcomes_headline(outcomes), code)
     bad = {name: each for name, each in outcomes.items() if each.code not in (ExitCode.VALID, ExitCode.INTERRUPTED)}
     if first := next((name for name, each in bad.items() if each.code == code), ""):
@@ -38,8 +41,7 @@ def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str)
     for name, each in bad.items():
         if not each.findings:  # a limit or a requirement of a gate, which no report shows
             screen.notice("limit" if each.broken_limits else each.verdict, f"{name}: {each.summary}")
-    if any(each.missing for each in bad.values()):
-        screen.incident("next", "Give the gate more faults or longer runs, or let it require less.")
+    _add_gaps_of_gate(screen, list(outcomes.values()))
     for phrase, runs in Counter(phrase for each in outcomes.values() for phrase in each.assumed).items():
         screen.notice("assumed", f"in {count(runs, 'valid run')}: {phrase}")
     add_known_notices(screen, known_in(outcomes.values()), "run")
@@ -47,12 +49,25 @@ def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str)
         screen.notice(warning.name, warning.text)
     for line in bugs_lines(outcomes.values()):
         screen.notice(KNOWN_BUGS, line, 2, least=2)
-    screen.fact("not valid", "; ".join(name for name, each in bad.items() if not each.missing))
+    screen.fact("not valid", "; ".join(name for name, each in bad.items() if not (each.missing or each.dropped)))
     screen.fact("tested", tested)
     _add_coverage(screen, list(outcomes.values()))
     if folders := [Path(each.folder).parent for each in outcomes.values() if each.folder]:
-        screen.verbatim("index", shlex.join(["quorumquake", "report", os.path.commonpath(folders) or "."]))
+        screen.verbatim(
+            "index", shlex.join(["quorumquake", "report", str(index or os.path.commonpath(folders) or ".")])
+        )
     return screen.text("The report of each run has the rest, and --details prints more.")
+
+
+def _add_gaps_of_gate(screen: FirstScreen, outcomes: Sequence[RunOutcome]) -> None:
+    """Say what to do about runs that a gate has dropped, or about events that it has missed."""
+    budget = next((each for each in outcomes if each.dropped), None)
+    if budget and budget.code == ExitCode.VALID:
+        screen.notice("not run", budget.summary)
+    if any(each.missing for each in outcomes):
+        screen.incident("next", "Give the gate more faults or longer runs, or let it require less.")
+    elif budget and budget.code != ExitCode.VALID:
+        screen.incident("next", "Raise the budget, remove it, or name fewer seeds.")
 
 
 def _add_leading_run(screen: FirstScreen, name: str, outcome: RunOutcome) -> None:

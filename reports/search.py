@@ -62,7 +62,10 @@ class LiveSearch(LiveDisplay):
 def search_screen(summary: SearchSummary, code: ExitCode, report: str) -> str:
     """Return the outcome of a search in short. ``report`` is the path of its page; empty if it has none."""
     screen = _screen(
-        summary, code, [each.listed() for each in summary.findings], f"{summary.workload}, seed {summary.seed}"
+        summary,
+        code,
+        [each.listed() for each in summary.findings],
+        f"{summary.workload}, seed {summary.seed}, on {summary.tested}",
     )
     screen.fact("not tested", f"a real TiKV; `{SEARCH_OF_TIKV}` searches one")
     screen.fact("not seen", some_of([state for state in STATES if state not in summary.reached]))

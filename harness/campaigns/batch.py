@@ -154,7 +154,13 @@ def _repetition(spec: RunSpec, number: int) -> RunSpec:
 
 def tested_words(specs: Sequence[RunSpec]) -> str:
     """Name the workloads of runs on one cluster, that cluster and its images: ``bank on a simulated cluster``."""
-    words = listed(list(dict.fromkeys(each.workload for each in specs))) + tested_cluster(specs[0].cluster)
+    workloads = listed(list(dict.fromkeys(each.workload for each in specs)))
+    return " on ".join(filter(None, (workloads, cluster_words(specs))))
+
+
+def cluster_words(specs: Sequence[RunSpec]) -> str:
+    """Name the cluster of these runs, with its images if they are ours; empty if nothing is known of it."""
+    words = tested_cluster(specs[0].cluster).removeprefix(" on ")
     if not (docker := specs[0].docker):
         return words
     tags = listed(list(dict.fromkeys(tag for each in specs for tag in each.releases)))
@@ -162,25 +168,43 @@ def tested_words(specs: Sequence[RunSpec]) -> str:
 
 
 def publish(
-    outcomes: Mapping[str, RunOutcome], output: DetailedOutput, junit_file: Path | None, tested: str = ""
+    outcomes: Mapping[str, RunOutcome],
+    output: DetailedOutput,
+    junit_file: Path | None,
+    tested: str = "",
+    limits: Mapping[str, str] | None = None,
+    *,
+    index: Path | None = None,
 ) -> ExitCode:
-    """Print the results of many runs, write them for CI systems, and return the exit code of the worst run."""
-    code = write_for_ci(outcomes, junit_file, worst_code([outcome.code for outcome in outcomes.values()]))
+    """Print the results of many runs, write them for CI systems, and return the exit code of the worst run.
+
+    ``tested`` and ``limits`` are as for ``write_for_ci``, and ``index`` is as for ``runs_screen``.
+    """
+    code = write_for_ci(outcomes, junit_file, worst_code([each.code for each in outcomes.values()]), tested, limits)
     if output.format == "json":
-        show(as_json([{"name": name, **msgspec.to_builtins(outcome)} for name, outcome in outcomes.items()]))
+        entries = [{"name": name, **msgspec.to_builtins(each), "tested": tested} for name, each in outcomes.items()]
+        show(as_json(entries))
     else:
         for name, outcome in outcomes.items():
             if outcome.drill:
                 show(f"{name}:\n{drill_screen(outcome.drill)}\n")
-        show(runs_text(outcomes, code) if output.details else runs_screen(outcomes, code, tested))
+        show(runs_text(outcomes, code, tested) if output.details else runs_screen(outcomes, code, tested, index))
     return code
 
 
-def write_for_ci(outcomes: Mapping[str, RunOutcome], junit_file: Path | None, code: ExitCode) -> ExitCode:
+def write_for_ci(
+    outcomes: Mapping[str, RunOutcome],
+    junit_file: Path | None,
+    code: ExitCode,
+    tested: str = "",
+    limits: Mapping[str, str] | None = None,
+) -> ExitCode:
     """Write outcomes as JUnit XML if a file is given, and as annotations in a job of GitHub Actions.
+
+    ``tested`` names the cluster and its release. ``limits`` has the worst figure for each limit of a gate.
 
     Return ``code``, the exit code of the outcomes, or at least ENVIRONMENT if a file cannot be written.
     """
     if junit_file is not None:
-        code = try_writing(lambda: write_whole(junit_file, junit(outcomes)), code)
-    return try_writing(lambda: annotate_github(outcomes), code)
+        code = try_writing(lambda: write_whole(junit_file, junit(outcomes, tested)), code)
+    return try_writing(lambda: annotate_github(outcomes, tested, limits), code)

@@ -1,142 +1,155 @@
-"""A gate for a release: a file says which runs must be valid, and how long they may take together."""
+"""A gate for a release: a file says which runs must be valid, and which limits they must keep."""
 
 from __future__ import annotations
 
-import dataclasses
 import itertools
+import math
 import time
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import Executor
+from contextlib import nullcontext
 from pathlib import Path
-from typing import Any, Final
-
-import msgspec
+from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.campaigns.batch import (
-    OnEnd,
     announce_notes,
     publish,
-    run_all,
-    run_each,
-    run_trials,
     slots_for,
     tested_words,
-    workers_of,
 )
 from quorumquake.harness.campaigns.drill.in_gate import conclude_drills, plan_drills
 from quorumquake.harness.campaigns.drill.plan import PlannedDrill
-from quorumquake.harness.campaigns.gate_limits import GateLimit, Requirement, limited, unmet
+from quorumquake.harness.campaigns.gate_file import UNNAMED_FAULTS, USUAL_SEEDS, GateFile, read_gate
+from quorumquake.harness.campaigns.gate_limits import GateLimit, Requirement, margins, unmeasured, unmet
 from quorumquake.harness.campaigns.gate_lockstep import LockstepTrial, plan_lockstep
+from quorumquake.harness.campaigns.gate_result import StoredGate, dropped_by_budget
+from quorumquake.harness.campaigns.gate_runner import GateRunner, run_lockstep, run_round
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial
-from quorumquake.harness.config.command_options import OF_RULES, output_of
-from quorumquake.harness.config.given_options import read_options, with_typed
+from quorumquake.harness.config.command_options import output_of
+from quorumquake.harness.config.given_options import read_file, read_options, with_typed
 from quorumquake.harness.config.option_types import DURATION, SEEDS
-from quorumquake.harness.config.options import ACCESS, ADVISORY, CLIENT, KNOWN, RUN, SERVERS, RunSpec
-from quorumquake.harness.config.toml_file import read_toml
-from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
+from quorumquake.harness.config.options import KNOWN, RUN, SERVERS, RunSpec
+from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, length
-from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome
-from quorumquake.harness.run.plan import added_workloads, plan_run, spec_of, used_client
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.plan import Plan, added_workloads, plan_run, spec_of, used_client
+from quorumquake.harness.run.shared_options import shared_options
 from quorumquake.harness.system.slot import Slot
-from quorumquake.reports.console import say
+from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.live_runs import LiveRuns
 
-ATTEMPTS: Final = 3  # for a run that fails because of the environment
-_UNNAMED: Final = ("all",)  # the faults of a file that names none: this very object
 _OF_WORKLOADS: Final = ("workload-opt", "model", "fail-fast")  # options that suit only the workloads of the file
 
 
-class GateFile(msgspec.Struct, forbid_unknown_fields=True):
-    """The content of a gate's TOML file: the runs that a release must pass.
+class _PlannedGate(NamedTuple):
+    """What a gate file asks for, after all checks. ``of_seeds`` has the runs of each seed, apart from drills."""
 
-    Attributes:
-        workloads: the names of the workloads; a gate with a drill needs none.
-        nemesis: combinations of faults, each as for ``--nemesis``.
-        versions: versions of TiKV, for ``cluster = "docker"``. The runs of each go to a folder of that name.
-        upgrade: whether further runs upgrade a cluster from the first version to the last while clients work.
-        seeds: each is a repetition of all combinations.
-        known: a file with anomalies that do not fail the gate, as for ``--known``.
-        budget: how long all runs may take. Repetitions are left out to keep it, but never the first one.
-        limits: what every run must keep, such as ``p99 < 200ms``.
-        require: what the runs of each release must have reached together, such as ``flushes >= 10``.
-        options: options of ``quorumquake run`` for all runs.
-        lockstep: options of ``quorumquake fuzz``, which tests the last version against the first if they are given.
-        drill: options of ``quorumquake drill``, and its ``limits``; if they are given, each version gets a drill.
-    """
-
-    workloads: list[str] = []
-    nemesis: tuple[str, ...] = _UNNAMED
-    versions: list[str] = []
-    upgrade: bool = False
-    seeds: str = "1-3"
-    budget: str | int = "1h"
-    limits: list[str] = []
-    options: dict[str, Any] = {}
-    known: str = ""
-    require: list[str] = []
-    lockstep: dict[str, Any] | None = None
-    drill: dict[str, Any] | None = None
+    file: GateFile
+    limits: list[GateLimit]
+    required: list[Requirement]
+    budget_s: float
+    of_seeds: list[dict[str, RunSpec]]
+    drills: list[PlannedDrill]
+    lockstep: LockstepTrial | None
+    first_plans: list[Plan]  # of the first repetition
+    out: Path
 
 
-def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
+def run_gate(
+    path: Path, typed: Mapping[str, Any], junit_file: Path | None, *, config: Path | None = None, dry_run: bool = False
+) -> ExitCode:
     """Carry out the runs of a gate file. Return the exit code of the worst run.
 
     Raises:
-        UsageError: the file cannot be read, or something in it is wrong.
+        UsageError: the file cannot be read, something in it is wrong, or nothing names a cluster.
     """
-    gate = read_gate(path)
-    try:
-        limits = [GateLimit.read(text) for text in gate.limits]
-        required = [Requirement.read(text) for text in gate.require]
-        budget_s = DURATION.read(gate.budget, "budget")
-        seeds = SEEDS.read(gate.seeds, "seeds")
-        of_seeds = [dict(_runs(gate, seed, typed)) for seed in seeds if gate.workloads]
-        drills = _drills(gate, seeds[0], typed)
-        lockstep = _lockstep(gate, seeds[0], typed)
-        plans = [plan_run(spec) for spec in _rounds(of_seeds, drills)[0].values()]
-    except UsageError as error:
-        raise UsageError(f"{path}: {error}") from None
-    slots = slots_for([spec for specs in of_seeds for spec in specs.values()], typed.get("jobs"))
-    _announce(path, of_seeds, drills, lockstep)
-    if "jobs" in typed and drills:
-        say("drills run one at a time, because they measure time")
+    gate, shared = read_gate(path), read_file(config, Path.cwd())
+    output = output_of(typed)
+    with without_engine(say) if dry_run else nullcontext():
+        try:
+            planned = _plan(gate, typed, shared)
+        except UsageError as error:
+            raise UsageError(f"{path}: {error}") from None
+        plans = planned.first_plans
+        slots = slots_for([spec for specs in planned.of_seeds for spec in specs.values()], typed.get("jobs"))
+        _announce(path, planned.of_seeds, planned.drills, planned.lockstep)
+        if "jobs" in typed and planned.drills:
+            say("drills run one at a time, because they measure time")
+        announce_notes([plan.cluster for plan in plans], [plan.spec for plan in plans])
+        if dry_run:
+            return _show_plans(_rounds(planned.of_seeds, planned.drills), output.format)
+    tested = tested_words([plan.spec for plan in plans])
+    stored = StoredGate(planned.out, path, tested, gate.limits)
+    outcomes = _carry_out(planned, slots, details=output.details)
+    of_workloads = [outcomes[name] for specs in planned.of_seeds for name in specs if name in outcomes]
+    code = publish(outcomes, output, junit_file, tested, margins(planned.limits, of_workloads), index=planned.out)
+    return stored.conclude(outcomes, code)
+
+
+def _plan(gate: GateFile, typed: Mapping[str, Any], shared: Mapping[str, Any]) -> _PlannedGate:
+    """Make all runs of a gate. ``shared`` has the options of ``quorumquake.toml``. Raises UsageError."""
+    typed = {**shared_options(shared, _common_options(gate, typed)), **typed}
+    common = _common_options(gate, typed)
+    if "cluster" not in common and not common.get("target", "").startswith("http"):
+        raise UsageError(
+            'nothing names a cluster: add cluster = "docker" below the line [options], or to quorumquake.toml; '
+            'cluster = "sim" tests no real TiKV'
+        )
+    limits = [GateLimit.read(text) for text in gate.limits]
+    required = [Requirement.read(text) for text in gate.require]
+    budget_s = math.inf if gate.budget is None else DURATION.read(gate.budget, "budget")
+    seeds = SEEDS.read(USUAL_SEEDS if gate.seeds is None else gate.seeds, "seeds")
+    of_seeds = [dict(_runs(gate, seed, typed)) for seed in seeds if gate.workloads]
+    drills = _drills(gate, seeds[0], typed)
+    lockstep = _lockstep(gate, seeds[0], typed)
+    plans = [plan_run(spec) for spec in _rounds(of_seeds, drills)[0].values()]
+    out = Path(common.get("out", RUN["out"].default))
+    return _PlannedGate(gate, limits, required, budget_s, of_seeds, drills, lockstep, plans, out)
+
+
+def _show_plans(rounds: Sequence[dict[str, RunSpec]], output_format: str) -> ExitCode:
+    """Print the fault schedule of each run."""
+    schedules = {name: plan_run(spec).schedule for specs in rounds for name, spec in specs.items()}
+    if output_format == "json":
+        show(as_json([{"name": name, "schedule": schedule} for name, schedule in schedules.items()]))
+    else:
+        show("\n".join(f"# {name}\n{schedule.describe() or 'no faults'}" for name, schedule in schedules.items()))
+    return ExitCode.VALID
+
+
+def _carry_out(planned: _PlannedGate, slots: Sequence[Slot], *, details: bool) -> dict[str, RunOutcome]:
+    """Carry out as many repetitions as the budget allows. Return the outcomes of the runs, and the gate's own."""
+    drills, lockstep = planned.drills, planned.lockstep
     for drill in drills:
         drill.open_folder()
-    rounds = _rounds(of_seeds, drills)
-    announce_notes([plan.cluster for plan in plans], [plan.spec for plan in plans])
+    rounds = _rounds(planned.of_seeds, drills)
     outcomes: dict[str, RunOutcome] = {}
     begun = time.monotonic()
     longest_s = 0.0
     interrupted = False
     simulated = all(spec.simulated for spec in rounds[0].values())
-    output = output_of(typed)
-    trials = sum(map(len, rounds)) + bool(lockstep)
     with (
-        LiveRuns(trials, details=output.details) as live,
+        LiveRuns(sum(map(len, rounds)) + bool(lockstep), details=details) as live,
         processes(simulated=simulated, jobs=len(slots) or 1) as executor,
     ):
-        in_lockstep = _run_lockstep(lockstep, executor, live) if lockstep else {}
-        runner = _GateRunner(executor, slots)
+        in_lockstep = run_lockstep(lockstep, executor, live) if lockstep else {}
+        runner = GateRunner(executor, slots)
         for number, specs in enumerate(_waves(rounds, 1 if drills else len(slots))):
-            if number and time.monotonic() - begun + longest_s > budget_s:
+            if number and time.monotonic() - begun + longest_s > planned.budget_s:
                 break
             before = time.monotonic()
-            outcomes |= _run_round(specs, runner, limits, live)
+            outcomes |= run_round(specs, runner, planned.limits, live)
             if interrupted := any(each.code == ExitCode.INTERRUPTED for each in outcomes.values()):
                 break
             longest_s = max(longest_s, time.monotonic() - before)
     done = sum(specs.keys() <= outcomes.keys() for specs in rounds)
     if interrupted:
         say(f"interrupted in repetition {done} of {len(rounds)}")
-    elif done < len(rounds):
-        say(f"the budget of {gate.budget} allowed {count(done, 'repetition')} of {len(rounds)}")
-    if not interrupted:
-        outcomes |= unmet(required, _by_release(rounds, outcomes))
-    outcomes |= in_lockstep | conclude_drills(drills, outcomes)
-    return publish(outcomes, output, junit_file, tested_words(list(rounds[0].values())))
+    else:
+        outcomes |= unmet(planned.required, _by_release(rounds, outcomes))
+        outcomes |= unmeasured(planned.limits, _by_release(planned.of_seeds, outcomes))
+        outcomes |= dropped_by_budget(planned.file, rounds, done)
+    return outcomes | in_lockstep | conclude_drills(drills, outcomes)
 
 
 def _rounds(of_seeds: Sequence[dict[str, RunSpec]], drills: Sequence[PlannedDrill]) -> list[dict[str, RunSpec]]:
@@ -173,39 +186,11 @@ def _announcement(path: Path, specs: Sequence[RunSpec], seeds: int) -> str:
 
 def _by_release(rounds: list[dict[str, RunSpec]], outcomes: Mapping[str, RunOutcome]) -> dict[str, list[RunOutcome]]:
     """Group the run outcomes by the release that was tested, or by ``OLD-to-NEW`` for an upgrade."""
-    specs = {name: spec for each in rounds for name, spec in each.items()}
     groups: dict[str, list[RunOutcome]] = {}
-    for name, outcome in outcomes.items():
-        groups.setdefault("-to-".join(specs[name].releases), []).append(outcome)
+    for name, spec in (run for specs in rounds for run in specs.items()):
+        if name in outcomes:
+            groups.setdefault("-to-".join(spec.releases), []).append(outcomes[name])
     return groups
-
-
-def read_gate(path: Path) -> GateFile:
-    """Read a gate file.
-
-    Raises:
-        UsageError: it cannot be read, or a key or a value is wrong.
-    """
-    content = read_toml(path)
-    for name in content:
-        if name not in GateFile.__struct_fields__:
-            if name.replace("_", "-") in RUN | SERVERS:
-                other = ', or write versions = ["..."] here' if name == "version" else ""
-                raise UsageError(f"{path}: {name} is an option of the runs; write it below the line [options]{other}")
-            raise UsageError(f"{path}: {unknown_name('key', name, GateFile.__struct_fields__)}")
-    try:
-        gate = msgspec.convert(content, GateFile)
-    except msgspec.ValidationError as error:
-        raise UsageError(f"{path}: {error}") from None
-    if not gate.workloads and gate.drill is not None:
-        if idle := [name for name in ("limits", "nemesis") if name in content]:
-            key = "limits" if idle[0] == "limits" else "only"
-            raise UsageError(f"{path}: {idle[0]} is for workloads, and there is none; write {key} below [drill]")
-    elif not gate.workloads or not gate.nemesis:
-        raise UsageError(f"{path}: workloads and nemesis need at least one entry")
-    if gate.upgrade and len(gate.versions) < 2:
-        raise UsageError(f"{path}: an upgrade needs versions with the old release and the new one")
-    return gate
 
 
 def _common_options(gate: GateFile, typed: Mapping[str, Any]) -> dict[str, Any]:
@@ -213,9 +198,7 @@ def _common_options(gate: GateFile, typed: Mapping[str, Any]) -> dict[str, Any]:
     common = read_options(gate.options, RUN | SERVERS)
     if gate.known:
         common |= read_options({"known": gate.known}, KNOWN)
-    of_runs = ("out", "known", "only-new", "hosts", "trace-url", "deep", "no-keep-data", *OF_RULES, *ACCESS, *CLIENT)
-    of_runs += ("topology", *ADVISORY)
-    return with_typed(common, {name: typed[name] for name in of_runs if name in typed})
+    return with_typed(common, {name: value for name, value in typed.items() if name in RUN | SERVERS})
 
 
 def _lockstep(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> LockstepTrial | None:
@@ -249,69 +232,5 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
             own["out"] = str(Path(common.get("out", RUN["out"].default)) / releases)
         name = ", ".join(filter(None, (workload, nemesis, releases, f"seed {seed}")))
         # Limits were chosen for the faults of ``all``, and the faults that --deep adds slow operations down.
-        is_open = gate.nemesis is _UNNAMED and not gate.limits
+        is_open = gate.nemesis is UNNAMED_FAULTS and not gate.limits
         yield name, spec_of(workload, {**options[workload], **own}, {}, nemesis_is_default=is_open)
-
-
-class _GateRunner:
-    """Carries out the runs of a gate. Once a run has kept the data of its servers, the later ones keep none."""
-
-    def __init__(self, executor: Executor, slots: Sequence[Slot] = ()) -> None:
-        self._executor = executor
-        self._slots = slots
-        self._has_data = False
-
-    def run(self, specs: Mapping[str, RunSpec], on_end: OnEnd = lambda *_: None) -> None:
-        if not any(spec.cluster_choice.new_servers for spec in specs.values()):
-            run_all(specs, self._executor, on_end)
-            return
-        # A drill measures time, so it gets the whole machine. Without slots, all runs keep their order.
-        alone = {name: spec for name, spec in specs.items() if spec.drill or not self._slots}
-        self._run_in_docker({name: spec for name, spec in specs.items() if name not in alone}, self._slots, on_end)
-        self._run_in_docker(alone, (), on_end)
-
-    def _run_in_docker(self, specs: Mapping[str, RunSpec], slots: Sequence[Slot], on_end: OnEnd) -> None:
-        left = dict(enumerate(specs))
-
-        def record(place: int, outcome: RunOutcome) -> None:
-            self._has_data |= bool(outcome.folder) and RunFolder(Path(outcome.folder)).data.is_dir()
-            on_end(left.pop(place), outcome)
-
-        chosen = (
-            dataclasses.replace(each, no_keep_data=each.no_keep_data or self._has_data) for each in specs.values()
-        )
-        run_each(map(RunTrial, chosen), workers_of(self._executor, slots, 1), record)
-        for place in list(left):
-            record(place, INTERRUPTED_OUTCOME)
-
-
-def _run_round(
-    specs: Mapping[str, RunSpec], runner: _GateRunner, limits: list[GateLimit], live: LiveRuns
-) -> dict[str, RunOutcome]:
-    """Execute the runs, and return their outcomes by name, after checking them against the performance limits.
-
-    A run whose environment fails gets up to ``ATTEMPTS`` attempts. A drill has limits of its own.
-    """
-    outcomes: dict[str, RunOutcome] = {}
-    attempts = Counter[str]()
-
-    def record(name: str, outcome: RunOutcome) -> None:
-        attempts[name] += 1
-        if outcome.code != ExitCode.ENVIRONMENT or attempts[name] == ATTEMPTS:
-            outcomes[name] = outcome if specs[name].drill else limited(outcome, limits)
-            live.end(name, outcomes[name])
-
-    while left := {name: spec for name, spec in specs.items() if name not in outcomes}:
-        runner.run(left, record)
-    return {name: outcomes[name] for name in specs}
-
-
-def _run_lockstep(trial: LockstepTrial, executor: Executor, live: LiveRuns) -> dict[str, RunOutcome]:
-    """Carry out the search in lockstep, with as many attempts as a run. Return its outcome by its name."""
-    outcomes: dict[str, RunOutcome] = {}
-    for _ in range(ATTEMPTS):
-        outcomes = run_trials({trial.name: trial}, executor, lambda *_: None)
-        if outcomes[trial.name].code != ExitCode.ENVIRONMENT:
-            break
-    live.end(trial.name, outcomes[trial.name])
-    return outcomes

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -19,7 +19,10 @@ from quorumquake.reports.reach import row_name
 from quorumquake.reports.statistics import BACKUP_LAG, WRITES_DOWN
 
 MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", WRITES_DOWN, "throughput", BACKUP_LAG)
-_UNMEASURED: Final = {  # why a run may lack a measure
+_RECOVERY: Final = "recovery"  # a run may have nothing to recover from, so one run of each release must measure it
+_UNMEASURED: Final = {  # why a run may lack any other measure
+    **dict.fromkeys(("p50", "p95", "p99"), "no operation succeeded"),
+    **dict.fromkeys(("unavailable", "throughput"), "the history has no operations to measure"),
     **dict.fromkeys(READ_MEASURES, "no such read was measured; see --read-from and --zones"),
     BACKUP_LAG: "the run had no --backups",
     WRITES_DOWN: "the history names no keys that were written to TiKV",
@@ -48,6 +51,10 @@ class GateLimit(NamedTuple):
             return GateLimit(text, match[1], holds, float(match[3]))
         except ValueError:
             raise UsageError(f"{text!r}: the limit of throughput is a number of operations in a second") from None
+
+    def figure(self, value: float) -> str:
+        """Return a value of the measure with its unit."""
+        return f"{value:.3g}{'' if self.measure == 'throughput' else ' s'}"
 
 
 class Requirement(NamedTuple):
@@ -94,6 +101,27 @@ def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutc
     return found
 
 
+def unmeasured(limits: Sequence[GateLimit], groups: Mapping[str, Sequence[RunOutcome]]) -> dict[str, RunOutcome]:
+    """Return an "unknown" outcome ``limits, RELEASE`` for each release whose runs never measured a limited recovery."""
+    missing = [f"{each.text}, but no run had a fault to recover from" for each in limits if each.measure == _RECOVERY]
+    outcome = RunOutcome(ExitCode.UNKNOWN, "", "A limit was not tested", "; ".join(missing), missing=missing)
+    return {
+        ", ".join(filter(None, ("limits", release))): outcome
+        for release, outcomes in groups.items()
+        if missing and not any(_RECOVERY in each.measures for each in outcomes)
+    }
+
+
+def margins(limits: Sequence[GateLimit], outcomes: Collection[RunOutcome]) -> dict[str, str]:
+    """Return for the text of each limit the worst figure of these runs, or that none has measured it."""
+    found = {}
+    for limit in limits:
+        values = [each.measures[limit.measure] for each in outcomes if limit.measure in each.measures]
+        worst = max if limit.holds is operator.lt else min
+        found[limit.text] = f"at worst {limit.figure(worst(values))}" if values else "not measured"
+    return found
+
+
 def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
     """Return a run's outcome after checking it against performance limits such as ``p99 < 200ms``.
 
@@ -102,7 +130,7 @@ def limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
     Known anomalies excuse no broken limit, but a crowded machine makes it unknown.
     """
     broken = [
-        f"{each.text}, but it was {outcome.measures[each.measure]:.3g}{'' if each.measure == 'throughput' else ' s'}"
+        f"{each.text}, but it was {each.figure(outcome.measures[each.measure])}"
         for each in limits
         if each.measure in outcome.measures and not each.holds(outcome.measures[each.measure], each.value)
     ]

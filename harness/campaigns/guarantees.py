@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.campaigns.batch import announce_notes, run_all
+from quorumquake.harness.campaigns.batch import announce_notes, cluster_words, run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.promises import DEEP_GUARANTEES, GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.config.given_options import cluster_in
@@ -36,7 +36,7 @@ from quorumquake.nemesis.registry import ALL, wording_of
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.guarantees import LiveTable, headline, render_guarantees
 from quorumquake.reports.known import known_labels
-from quorumquake.reports.many_runs import known_in, missed_by_all
+from quorumquake.reports.many_runs import effort_facts, known_in, missed_by_all
 from quorumquake.reports.run_facts import merged_facts, run_facts
 from quorumquake.reports.wording import tested_cluster
 from quorumquake.workloads.parts.registry import APPLICATION, make_workload, mistakes, workload_class
@@ -48,7 +48,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     """Test the promises, print a table of them, and write it as a page.
 
     Returns:
-        The exit code of the worst run; at best ``UNKNOWN`` if a promise was not tested.
+        The exit code of the worst run; at best ``UNKNOWN`` if a promise was not tested, or none is applicable.
 
     Raises:
         UsageError: there is no promise of that name, or an option is wrong.
@@ -57,25 +57,28 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     chosen = _choose(typed)
     if (bug := typed.get("bug", "")).startswith(APPLICATION) and bug not in mistakes():
         raise unknown_name("application mistake", bug, mistakes())
+    named = _named(chosen, typed)
     if "nemesis" in typed and not typed.get("hosts") and not cluster_in(typed).in_kubernetes:
         raise UsageError("--nemesis needs --hosts here: on other clusters, each promise has its own faults")
     seed = typed.get("seed", secrets.randbits(32))
-    folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "guarantees", f"seed{seed}").path
-    common = {name: value for name, value in typed.items() if name not in OWN} | {"seed": seed, "out": str(folder)}
+    common = {name: value for name, value in typed.items() if name not in OWN} | {"seed": seed}
     rows = {each.name: GuaranteeRow(each.name, each.promise, each.attempt, each.broken) for each in chosen.values()}
     specs: dict[str, list[RunSpec]] = {}
     for each in chosen.values():
         specs[each.name] = list(_specs(each, common, typed.get("max-recovery")))
+        rows[each.name].tested = cluster_words(specs[each.name])
         if reason := _why_unsupported(specs[each.name]):
             specs[each.name] = []
-            rows[each.name].verdict = NOT_APPLICABLE
+            rows[each.name].verdict = NOT_TESTED if each.name in named else NOT_APPLICABLE
             rows[each.name].reason = reason
         _check_plans(specs[each.name], common)
+    folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "guarantees", f"seed{seed}").path
+    specs = {name: [dataclasses.replace(spec, out=str(folder)) for spec in own] for name, own in specs.items()}
     _announce(len(chosen), [found[0] for found in specs.values() if found], seed)
     outcomes: dict[str, list[RunOutcome]] = {name: [] for name in rows}
     with LiveTable(rows.values()) as table, processes(simulated=cluster_in(common).simulated) as executor:
         for row in rows.values():
-            if row.verdict == NOT_APPLICABLE:
+            if not specs[row.name]:
                 table.update(row)
 
         def note(run: str, outcome: RunOutcome) -> None:
@@ -100,8 +103,27 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
         show(as_json(list(rows.values())))
     else:
         show(_summary(list(rows.values()), done, page, is_simulated=cluster_in(common).simulated))
-    untested = [ExitCode.UNKNOWN for row in rows.values() if row.verdict == NOT_TESTED]
+    untested = [ExitCode.UNKNOWN for row in rows.values() if row.verdict == NOT_TESTED or not done]
     return worst_code([*(outcome.code for outcome in done), *untested])
+
+
+def _named(chosen: Mapping[str, Guarantee], typed: Mapping[str, Any]) -> set[str]:
+    """Return the promises that the user asked for: by name, by their limit, or by a mistake in their workload.
+
+    Raises:
+        UsageError: none of the chosen promises would use such an option.
+    """
+    named = set(typed.get("only", ()))
+    bug = typed.get("bug", "")
+    workloads = {name for each in chosen.values() for name, _ in each.workloads}
+    users = {"max-recovery": {"recovery"}} if "max-recovery" in typed else {}
+    users |= {"bug": {name for name in workloads if bug in mistakes(name)}} if bug.startswith(APPLICATION) else {}
+    for option, own in users.items():
+        found = {each.name for each in chosen.values() if any(name in own for name, _ in each.workloads)}
+        if not found:
+            raise UsageError(f"--{option} has no effect on the chosen promises: omit it, or name more in --only")
+        named |= found
+    return named
 
 
 def _check_plans(specs: Sequence[RunSpec], common: Mapping[str, Any]) -> None:
@@ -124,7 +146,9 @@ def _summary(rows: Sequence[GuaranteeRow], runs: Sequence[RunOutcome], page: Pat
     It also names server events, such as flushes, that no run caused. It suggests ``--only`` if a promise was not
     tested, and ``--cluster docker`` if the cluster was simulated.
     """
-    lines = ["", headline(rows), *filter(None, [missed_by_all(runs)])]
+    versions = effort_facts(runs).get("versions", "")
+    tested = f"tested: {', '.join(filter(None, (rows[0].tested, versions)))}"
+    lines = ["", headline(rows), tested, *filter(None, [missed_by_all(runs)])]
     others = [row.name for row in rows if row.verdict not in (NOT_TESTED, NOT_APPLICABLE)]
     if others and any(row.verdict == NOT_TESTED for row in rows):
         lines.append(f"to test the others alone: --only {','.join(others)}")
@@ -196,6 +220,7 @@ def _update(row: GuaranteeRow, guarantee: Guarantee, outcomes: Sequence[RunOutco
     verified = Counter(row.faults) + own
     row.fault_words = _in_words(verified)
     row.assumed = list(dict.fromkeys(phrase for each in outcomes for phrase in each.assumed))
+    row.versions = effort_facts(outcomes).get("versions", "")
     row.known = known_labels([known for each in outcomes for known in each.known])
     worst = worst_code([each.code for each in outcomes])
     row.reason = next(each for each in outcomes if each.code == worst).summary

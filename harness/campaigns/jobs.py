@@ -5,23 +5,27 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 
-from quorumquake.cluster.hosts.docker.capacity import measure_capacity
+from quorumquake.cluster.hosts.docker.capacity import Capacity, measure_capacity
+from quorumquake.cluster.hosts.docker.dry_run import is_dry_run
+from quorumquake.cluster.tikv_in_docker import engine_answers
 from quorumquake.harness.campaigns.job_plan import Demand, JobPlan, plan_jobs
 from quorumquake.harness.campaigns.workers import SlotWorker, Worker
 from quorumquake.harness.config.option_table import DOCKER
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.system.slot import Slot
 from quorumquake.reports.console import as_json, say, show
 
 
 def plan_machines(
-    machines: Sequence[Worker], demand: Demand, asked: int, trials: float = math.inf
+    machines: Sequence[Worker], demand: Demand, asked: int, trials: float = math.inf, *, dry_run: bool = False
 ) -> dict[Worker, JobPlan]:
     """Return the plan of each machine for a search with so many trials. Raises like ``plan_jobs``."""
     most = trials if math.isinf(trials) else math.ceil(trials / len(machines))
     plans: dict[Worker, JobPlan] = {}
-    for machine, future in [(each, each.submit(measure_capacity)) for each in machines]:
+    measure = _estimate_capacity if dry_run else measure_capacity
+    for machine, future in [(each, each.submit(measure)) for each in machines]:
         try:
             slots, sentence = plan_jobs(machine.result(future), demand, asked, min(most, machine.most_jobs))
         except EnvironmentFailure as failure:  # its rounds show whether the machine is of any use
@@ -31,6 +35,11 @@ def plan_machines(
             sentence = f"{machine.address}: {sentence}{threads}"
         plans[machine] = JobPlan(slots, sentence)
     return plans
+
+
+def _estimate_capacity() -> Capacity:
+    with without_engine(say):
+        return measure_capacity()
 
 
 def show_plans(plans: Mapping[Worker, JobPlan], output_format: str) -> ExitCode:
@@ -69,6 +78,8 @@ def slots_for_runs(specs: Sequence[RunSpec], asked: int) -> tuple[Slot, ...]:
     """
     if not all(spec.docker for spec in specs):
         raise UsageError(f"--jobs needs {DOCKER}, which gives each run a cluster of its own")
+    if is_dry_run() and not engine_answers():
+        return ()
     plan = plan_jobs(measure_capacity(), Demand.largest(map(Demand.of, specs)), asked, len(specs))
     say(plan.sentence)
     return plan.slots

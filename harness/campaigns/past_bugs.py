@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.tikv.layout import replicas_of
-from quorumquake.harness.campaigns.batch import publish, run_trials
+from quorumquake.harness.campaigns.batch import cluster_words, publish, run_trials
 from quorumquake.harness.campaigns.fuzz.tally import TRACES
 from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
 from quorumquake.harness.campaigns.past_bug_conditions import CONDITIONS
@@ -53,7 +53,12 @@ def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path |
 
         run_trials(trials, executor, on_end)
     output = output_of({**typed, "details": True})  # each scenario is another bug, so each needs its own verdict
-    return publish({name: outcomes[name] for name in trials}, output, junit_file)
+    return publish({name: outcomes[name] for name in trials}, output, junit_file, _tested(trials))
+
+
+def _tested(trials: Mapping[str, Trial]) -> str:
+    specs = [each.spec for each in trials.values() if isinstance(each, RunTrial)]
+    return f"past bugs on {cluster_words(specs) if specs else 'a cluster in Docker'}"
 
 
 def _trial_of(file: Path, options: Mapping[str, Any]) -> Trial:

@@ -15,6 +15,7 @@ from quorumquake.harness.campaigns.loop import each_result
 from quorumquake.harness.campaigns.shrink import shrink, simulate_and_judge
 from quorumquake.harness.campaigns.workers import workers
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.output_kinds import SCENARIO
 from quorumquake.harness.core.errors import ExitCode, require_names, worst_code
 from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.selftest import PlantedBugRow
@@ -41,6 +42,8 @@ def selftest(names: Sequence[str], form: str | None, scenarios: Path | None, tab
     """
     require_names("bug", names, BUGS)
     chosen = [name for name in BUGS if name in names or not names]
+    for file in (scenarios / f"{name}.toml" for name in chosen if scenarios):
+        SCENARIO.require_replaceable(file, "--scenarios: ")
     rows: dict[str, PlantedBugRow] = {}
     codes = []
     say_progress = paced_say()

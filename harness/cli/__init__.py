@@ -131,7 +131,7 @@ class _OutputStream(io.FileIO):
 def _replace_standard_streams() -> tuple[_OutputStream, _OutputStream]:
     # If a standard descriptor is closed, the next file that is opened gets its number, and output ends up in there.
     while (number := os.open(os.devnull, os.O_RDWR)) <= 2:
-        pass
+        os.set_inheritable(number, True)  # worker processes need it, too
     os.close(number)
     out = _OutputStream(1, "w", closefd=False)
     err = _OutputStream(2, "w", closefd=False)

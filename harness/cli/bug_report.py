@@ -19,6 +19,7 @@ from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.text import count, printable
@@ -167,7 +168,7 @@ def _report_run(folder: Path, out: Path, announcer: Announcer, *, with_cluster_d
     if not spec.uses_library:
         raise UsageError(_NOT_REAL)
     if results.stage != "judged":
-        raise UsageError(f"the run {source.path} has no verdict; use `quorumquake check {source.path}` first")
+        raise UsageError(f"the run {source.path} has no verdict; use `{command_text('check', source.path)}` first")
     if not results.anomalies() and not results.only_reported():
         raise UsageError("the run has no anomaly to report")
     hides_cluster = not spec.cluster_choice.owned and not with_cluster_details

@@ -5,29 +5,49 @@ from __future__ import annotations
 import functools
 import importlib
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import Any, Final
 
 import click
 
 from quorumquake.harness.cli.help_layout import GroupedOption, heading_of
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED, parse_cluster
 from quorumquake.harness.config.command_options import BINARIES
 from quorumquake.harness.config.image_names import is_binary
 from quorumquake.harness.config.option_table import Group, Option
-from quorumquake.harness.config.option_types import FLAG, PAIRS
+from quorumquake.harness.config.option_types import (
+    COLUMNS,
+    FLAG,
+    NAMES,
+    PAIRS,
+    PRELUDE,
+    ROUND_TRIPS,
+    SEEDS,
+    ZONES,
+    OptionType,
+)
+from quorumquake.harness.config.options import CERTIFICATES
+from quorumquake.harness.config.output_kinds import SCENARIO, OutputKind
+from quorumquake.harness.config.preload import PRELOAD
+from quorumquake.harness.config.small_limits import SMALL_LIMITS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
+Command = Callable[..., ExitCode]
 
-def takes(*tables: Mapping[str, Option]) -> Callable[[Callable[..., ExitCode]], Callable[..., ExitCode]]:
+# Their values are lists with commas. If the user repeats such an option, the command gets all its lists.
+LISTS: Final = (NAMES, SEEDS, COLUMNS, PRELUDE, PRELOAD, ROUND_TRIPS, SMALL_LIMITS, ZONES)
+
+
+def takes(*tables: Mapping[str, Option]) -> Callable[[Command], Command]:
     """Return a decorator that adds the options in ``tables`` to a command.
 
     The command gets them in its argument ``typed``, which maps the name of each option that the user gave to its value.
     """
     known = {name: option for table in tables for name, option in table.items()}
 
-    def decorate(command: Callable[..., ExitCode]) -> Callable[..., ExitCode]:
+    def decorate(command: Command) -> Command:
         @functools.wraps(command)
         def call(**arguments: Any) -> ExitCode:
             values = {name: arguments.pop(name.replace("-", "_")) for name in known}
@@ -40,10 +60,58 @@ def takes(*tables: Mapping[str, Option]) -> Callable[[Callable[..., ExitCode]], 
     return decorate
 
 
+def takes_with_file(
+    *tables: Mapping[str, Option], usual_cluster: str = SIMULATED, ignored_clusters: Collection[str] = ()
+) -> Callable[[Command], Command]:
+    """Like ``takes``, but the command also has ``--config``, and ``typed`` also has the file's ``shared_options``.
+
+    Args:
+        tables: the options of the command.
+        usual_cluster: its cluster if nothing names one.
+        ignored_clusters: the kinds of clusters that mean nothing to the command if the file names them.
+    """
+    known = {name: option for table in tables for name, option in table.items()}
+
+    def decorate(command: Command) -> Command:
+        @functools.wraps(command)
+        def call(typed: dict[str, Any], config: Path | None, **arguments: Any) -> ExitCode:
+            file = read_config(config)
+            if parse_cluster(file.get("cluster", SIMULATED)).kind in ignored_clusters:
+                file.pop("cluster", None)
+            return command(typed=with_shared(typed, file, known, usual_cluster), **arguments)
+
+        return takes(known)(CONFIG(call))
+
+    return decorate
+
+
+def read_config(config: Path | None) -> dict[str, Any]:
+    """Return the options in the file of ``--config``, or else in the TOML file of the current folder."""
+    return load("config.given_options").read_file(config, Path.cwd())
+
+
+def with_shared(
+    typed: dict[str, Any], file: Mapping[str, Any], known: Mapping[str, Option], usual_cluster: str = SIMULATED
+) -> dict[str, Any]:
+    """Return the typed options, and the ``shared_options`` of the file that are among the ``known`` ones."""
+    if has_binary(typed):
+        typed = {"cluster": NEW_IN_DOCKER, **typed}
+    if typed.get("resume"):  # the search has stored all others
+        known = {name: option for name, option in known.items() if name in CERTIFICATES}
+    return load("run.shared_options").shared_options(file, typed, known, usual_cluster) | typed
+
+
+def joined(type_: OptionType, lists: Sequence[str]) -> str:
+    """Join the values of a repeated option to one list. Only the steps of a prelude count more than once."""
+    return ",".join(lists if type_ is PRELUDE else dict.fromkeys(lists))
+
+
 def _click_option(option: Option) -> Callable[..., Any]:
     def read(context: click.Context, parameter: click.Parameter, value: Any) -> Any:
         del context, parameter
-        return None if value is None or value == () else option.read(value, "--")
+        if value is None or value == ():
+            return None
+        return option.read(joined(option.type, value) if option.type in LISTS else value, "--")
 
     default = f" [default: {option.default}]" if option.default and "[default" not in option.help else ""
     return click.option(
@@ -52,7 +120,8 @@ def _click_option(option: Option) -> Callable[..., Any]:
         heading=heading_of(option),
         metavar=option.type.metavar or None,
         is_flag=option.type is FLAG,
-        multiple=option.type is PAIRS,
+        is_eager=option.name == "dry-run",  # output options look at it
+        multiple=option.type is PAIRS or option.type in LISTS,
         default=None,
         callback=read,
         help=option.help + default,
@@ -65,17 +134,27 @@ def path_option(name: str, help_: str, group: Group = Group.GENERAL, metavar: st
     return click.option(name, cls=GroupedOption, heading=group, metavar=metavar, type=path, help=help_)
 
 
-def output_file_option(name: str, help_: str, group: Group = Group.GENERAL) -> Callable[..., Any]:
+def output_file_option(name: str, kind: OutputKind, help_: str, group: Group = Group.GENERAL) -> Callable[..., Any]:
     """Like ``path_option``, for a file that the command writes at its end. The option creates the file's folder."""
 
     def prepare(context: click.Context, parameter: click.Parameter, file: Path | None) -> Path | None:
-        del context, parameter
-        if file is not None and (problem := _prepare_folder(file)):
+        del parameter
+        if file is None:
+            return None
+        if context.params.get("dry_run") and kind is not SCENARIO:  # a scenario is the plan, and needs no run
+            raise UsageError(f"{name} does not go together with --dry-run")
+        if problem := _prepare_folder(file):
             raise UsageError(f"{name}: cannot write {file}: {problem}")
+        kind.require_replaceable(file, f"{name}: ")
         return file
 
     path = click.Path(path_type=Path)
     return click.option(name, cls=GroupedOption, heading=group, metavar="FILE", type=path, callback=prepare, help=help_)
+
+
+def dry_run_option(help_: str) -> Callable[..., Any]:
+    """Return a decorator that adds ``--dry-run``. It is eager, because output options look at it."""
+    return click.option("--dry-run", cls=GroupedOption, heading=Group.OUTPUT, is_flag=True, is_eager=True, help=help_)
 
 
 def _prepare_folder(file: Path) -> str:
@@ -94,10 +173,14 @@ def load(module: str) -> ModuleType:
     return importlib.import_module(f"quorumquake.harness.{module}")
 
 
-def with_images(typed: dict[str, Any]) -> dict[str, Any]:
-    """Return the options with an image instead of each binary."""
-    has_binary = any(name in typed for name in BINARIES) or is_binary(typed.get("against", ""))
-    return load("run.binaries").with_images(typed) if has_binary else typed
+def has_binary(typed: Mapping[str, Any]) -> bool:
+    """Return whether an option names a server that the user has built."""
+    return any(name in typed for name in BINARIES) or is_binary(typed.get("against", ""))
 
 
-CONFIG = path_option("--config", "TOML file with options.")
+def with_images(typed: dict[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
+    """Return the options with an image instead of each binary. A dry run does not make these images."""
+    return load("run.binaries").with_images(typed, dry_run=dry_run) if has_binary(typed) else typed
+
+
+CONFIG = path_option("--config", "TOML file with options. [default: quorumquake.toml]")

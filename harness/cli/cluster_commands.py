@@ -11,6 +11,7 @@ from typing import Any
 from quorumquake.cluster.found_docker import is_orphaned, layout_of
 from quorumquake.cluster.hosts.docker.debug_images import remove_unused_images
 from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.local_images import remove_local_images
 from quorumquake.cluster.hosts.docker.locality import shares_machine
 from quorumquake.cluster.hosts.docker.objects import FoundCluster, clusters_with_disks, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_abandoned_folders
@@ -234,7 +235,7 @@ def down(name: str) -> ExitCode:
 def clean(everything: bool) -> ExitCode:
     """Remove the clusters, disks and folders that crashed runs left behind; with ``everything``, all clusters.
 
-    Then remove the derived images that no container uses.
+    Then remove the derived images and the images of binaries that nothing uses.
     """
     engine = Engine()
     with_disks = clusters_with_disks(engine)  # first, because a new cluster has its network before its disks
@@ -242,6 +243,6 @@ def clean(everything: bool) -> ExitCode:
     chosen = [name for name, found in clusters.items() if everything or is_orphaned(found)]
     chosen += [name for name in with_disks if name not in clusters]
     removed = [each for name in chosen for each in remove_cluster(engine, name)] + remove_abandoned_folders()
-    removed += remove_unused_images(engine)
+    removed += remove_unused_images(engine) + remove_local_images(engine)
     say(f"removed {', '.join(removed)}" if removed else "there is nothing to remove")
     return ExitCode.VALID

@@ -7,8 +7,9 @@ from typing import Any, Final
 
 import click
 
-from quorumquake.harness.cli.click_options import CONFIG, load, takes
+from quorumquake.harness.cli.click_options import CONFIG, load, takes, takes_with_file
 from quorumquake.harness.cli.help_layout import CommandGroup
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.options import HOSTS, OUTPUT, SERVERS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
@@ -32,7 +33,9 @@ def up(**options: Any) -> ExitCode:
 @cluster.command()
 @click.argument("run", type=click.Path(path_type=Path))
 @click.option("--name", metavar="NAME", default="restored", show_default=True, help="Name of the cluster.")
-@takes({name: SERVERS[name] for name in ("pd-image", "kv-image", "subnet", "debug-info")})
+@takes_with_file(
+    {name: SERVERS[name] for name in ("pd-image", "kv-image", "subnet", "debug-info")}, usual_cluster=NEW_IN_DOCKER
+)
 def restore(**options: Any) -> ExitCode:
     """Start a cluster from the data of an invalid run.
 
@@ -89,5 +92,5 @@ def down(**options: Any) -> ExitCode:
 @cluster.command()
 @click.option("--all", "everything", is_flag=True, help="Also remove clusters that `up` has started.")
 def clean(**options: Any) -> ExitCode:
-    """Remove what crashed runs left behind, and unused derived images."""
+    """Remove what crashed runs left behind, and unused images that we made."""
     return load("cli.cluster_commands").clean(**options)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
@@ -39,10 +38,13 @@ from quorumquake.harness.config.command_options import (
     HistoryOptions,
     output_of,
 )
-from quorumquake.harness.config.given_options import read_file, with_typed
+from quorumquake.harness.config.given_options import read_file, read_options, with_typed
 from quorumquake.harness.config.options import CERTIFICATES, CLIENT, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
+from quorumquake.harness.config.toml_file import read_toml
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
+from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.feature import sections_of
 from quorumquake.harness.features.catalogue import FEATURES, options_that_fail
@@ -56,6 +58,7 @@ from quorumquake.harness.run.credentials import with_typed_credentials
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
+from quorumquake.harness.run.shared_options import BESIDE_A_CLUSTER, SHARED, shared_options
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES, SETS
@@ -116,7 +119,7 @@ def run(
             raise UsageError("--junit needs --seeds or --repeat")
         plan = plan_run(spec)
     if dry_run:
-        command = spec.command_line() if scenario is None else f"quorumquake run --scenario {scenario}"
+        command = spec.command_line() if scenario is None else command_text("run", "--scenario", scenario)
         print_plan(plan, command, output.format, save_scenario)
         return ExitCode.VALID
     finished = run_and_print(plan, output)
@@ -152,7 +155,7 @@ def _scenario_or_workload(
         scenario: the scenario file, if the user named one.
         workload: the workload, if the user named one.
         typed: the options of the command line.
-        file: the options of the TOML file. A scenario uses only ``out`` from them.
+        file: the options of the TOML file. A scenario uses only some of them.
 
     Raises:
         UsageError: the user named both a scenario and a workload, or neither.
@@ -160,10 +163,23 @@ def _scenario_or_workload(
     if workload is not None and scenario is not None:
         raise UsageError(f"omit the workload {workload}: the scenario has one")
     if scenario is not None:
-        return _read_aloud(scenario, {**{name: file[name] for name in OUT if name in file}, **typed})
+        out = {name: file[name] for name in OUT if name in file}
+        return _read_aloud(scenario, out | _shared_with_scenario(scenario, typed, file) | typed)
     if workload is not None:
         return Scenario(spec_of(workload, typed, file, may_choose_rate=True))
     raise UsageError("name a WORKLOAD, or a file with --scenario; `quorumquake list workloads` lists them")
+
+
+def _shared_with_scenario(path: Path, typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
+    """Return what a scenario takes from the TOML file. One that names its cluster keeps its release and its servers."""
+    if not file:
+        return {}
+    written = {name.replace("_", "-"): value for name, value in read_toml(path, open_regular).items()}
+    own = read_options({"cluster": written.get("cluster")}, RUN, f"{path}: ")
+    accepted = {name: each for name, each in (BESIDE_A_CLUSTER if own else SHARED).items() if name not in written}
+    if "topology" in written:
+        accepted.pop("version", None)
+    return shared_options(file, {**own, **typed}, accepted)
 
 
 def _read_aloud(path: Path, typed: Mapping[str, Any]) -> Scenario:
@@ -305,7 +321,7 @@ def known(target: str) -> ExitCode:
         folder = RunFolder.open(Path(target))
         results = read_results(folder)
         if results.stage != "judged":
-            raise UsageError(f"the run {folder.path} was not checked; use `quorumquake check {folder.path}` first")
+            raise UsageError(f"the run {folder.path} was not checked; use `{command_text('check', folder.path)}` first")
         entries = draft_entries(results)
     if entries:
         show(entries.rstrip("\n"))
@@ -318,7 +334,7 @@ def known(target: str) -> ExitCode:
 def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> ExitCode:
     """Shrink a run with an anomaly, then carry out and report what is left of it."""
     if search_folder_at(target):
-        report = shlex.join(["quorumquake", "bug-report", str(target)])
+        report = command_text("bug-report", target)
         raise UsageError(
             f"{target} is a search, which shrinks its programs itself: use `{report}`, or name the folder of one run"
         )
@@ -347,7 +363,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
     finished = run_and_print(plan, output_of(typed))
     code = try_writing(lambda: write_scenario(save_scenario, found), finished.code) if save_scenario else finished.code
     file = save_scenario if save_scenario and save_scenario.is_file() else finished.folder.scenario
-    say(f"repeat it with: quorumquake run --scenario {file}")
+    say(f"repeat it with: {command_text('run', '--scenario', file)}")
     return code
 
 

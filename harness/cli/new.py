@@ -52,8 +52,8 @@ The second command has a planted bug, and must find an anomaly.
 The last one needs pytest: {install_hint("pytest")}"""
 
 
-def new_k8s(namespace: str, nemeses: Sequence[str] | None, folder: Path) -> str:
-    """Write a YAML file with the Kubernetes roles for ``nemeses`` (None: all) to ``folder``; return the next steps.
+def new_k8s(namespace: str, nemeses: Sequence[str], folder: Path) -> str:
+    """Write a YAML file with the Kubernetes roles for ``nemeses`` to ``folder``; return the next steps.
 
     Raises:
         UsageError: a name is wrong, or the file exists.
@@ -63,8 +63,8 @@ def new_k8s(namespace: str, nemeses: Sequence[str] | None, folder: Path) -> str:
 
     if not KUBERNETES_NAME.fullmatch(namespace):
         raise UsageError(f"the name of a namespace has small letters, digits and dashes, unlike {namespace!r}")
-    option = NemesisOption.of(nemeses or ())
-    names = option.take_away(NEMESES) if nemeses is None or option.base else option.named
+    option = NemesisOption.of(nemeses)
+    names = option.take_away(NEMESES) if option.base else option.named
     needs = {need for name in names for fault in NEMESES[name].faults for need in fault.needs}
     path = folder / f"quorumquake-{namespace}.yaml"
     if path.exists():

@@ -10,10 +10,23 @@ from typing import Any, Final
 import click
 
 from quorumquake.harness.cli import show_version
-from quorumquake.harness.cli.click_options import CONFIG, load, output_file_option, path_option, takes, with_images
+from quorumquake.harness.cli.click_options import (
+    CONFIG,
+    dry_run_option,
+    has_binary,
+    joined,
+    load,
+    output_file_option,
+    path_option,
+    read_config,
+    takes,
+    takes_with_file,
+    with_images,
+    with_shared,
+)
 from quorumquake.harness.cli.cluster_parser import cluster
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand
-from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED, parse_cluster
 from quorumquake.harness.config.command_options import (
     BINARIES,
     CHECK,
@@ -24,6 +37,7 @@ from quorumquake.harness.config.command_options import (
     FIXED_IN_SIMULATION,
     FUZZ,
     GUARANTEES,
+    GUARDS,
     HISTORY,
     ISOLATION,
     JOBS,
@@ -35,7 +49,7 @@ from quorumquake.harness.config.command_options import (
     TEST_DRIVER,
     output_of,
 )
-from quorumquake.harness.config.option_table import DOCKER, Group
+from quorumquake.harness.config.option_table import DOCKER, SIM, Group
 from quorumquake.harness.config.option_types import DATABASE, SEEDS, choice, text, whole_number
 from quorumquake.harness.config.options import (
     ACCESS,
@@ -53,6 +67,7 @@ from quorumquake.harness.config.options import (
     SERVERS,
     TRACES,
 )
+from quorumquake.harness.config.output_kinds import BUG_TABLE, COMPARISON, JUNIT, SCENARIO, SOAK_TALLY
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
 # The options of a run that `explore` takes; it varies the others, and some of these if they are not given.
@@ -73,7 +88,8 @@ _REAL_CLUSTER: Final = {
         help="The cluster: in Docker, or running at pd://. [default: docker]",
     )
 }
-_JUNIT = output_file_option("--junit", "Write the outcomes as JUnit XML.", Group.OUTPUT)
+_REPEATS: Final = whole_number(1, 10_000)
+_JUNIT = output_file_option("--junit", JUNIT, "Write the outcomes as JUnit XML.", Group.OUTPUT)
 
 
 def _show_version(context: click.Context, parameter: click.Parameter, value: bool) -> None:
@@ -105,24 +121,25 @@ def cli() -> None:
 @click.argument("workload", required=False)
 @takes(RUN, SERVERS, BINARIES, JOBS, DETAILED_OUTPUT)
 @CONFIG
-@click.option(
-    "--dry-run", cls=GroupedOption, heading=Group.OUTPUT, is_flag=True, help="Print the fault schedule and stop."
-)
+@dry_run_option("Print the fault schedule and stop.")
 @click.option(
     "--seeds",
     metavar=SEEDS.metavar,
-    callback=lambda _context, _parameter, value: value and SEEDS.read(value, "--seeds"),
+    multiple=True,
+    callback=lambda _context, _parameter, lists: SEEDS.read(joined(SEEDS, lists), "--seeds") if lists else None,
     help="Run once with each of these seeds; simulated runs go side by side.",
 )
 @click.option(
     "--repeat",
     metavar="N",
-    callback=lambda _context, _parameter, value: value and whole_number(1, 10_000).read(value, "--repeat"),
+    callback=lambda _context, _parameter, value: None if value is None else _REPEATS.read(value, "--repeat"),
     help="Run N times, and count the anomalies. The simulated network has different delays each time.",
 )
 @_JUNIT
 @path_option("--scenario", "Run this scenario file instead of a WORKLOAD.")
-@output_file_option("--save-scenario", "Save the run as a scenario, which you can edit and run again.", Group.OUTPUT)
+@output_file_option(
+    "--save-scenario", SCENARIO, "Save the run as a scenario, which you can edit and run again.", Group.OUTPUT
+)
 def run(typed: dict[str, Any], **given: Any) -> ExitCode:
     """Test a cluster under faults.
 
@@ -130,12 +147,17 @@ def run(typed: dict[str, Any], **given: Any) -> ExitCode:
     `quorumquake list workloads` names the others.
     """
     jobs = typed.pop("jobs", None)
-    return load("cli.commands").run(typed=with_images(typed), jobs=jobs, **given)
+    if has_binary(typed):
+        if given["dry_run"] and given["save_scenario"]:
+            raise UsageError("a dry run makes no image of a binary, so --save-scenario cannot name one: omit --dry-run")
+        images = {name: SERVERS[name] for name in ("topology", "version", "pd-image", "kv-image")}
+        typed = with_images(with_shared(typed, read_config(given["config"]), images), dry_run=given["dry_run"])
+    return load("cli.commands").run(typed=typed, jobs=jobs, **given)
 
 
 @cli.command(cls=GroupedCommand)
 @click.argument("workload", required=False)
-@takes(
+@takes_with_file(
     {name: RUN[name] for name in VARIED},
     {name: RUN[name].with_default("drawn for each run") for name in DRAWN_IN_SIMULATION},
     {"nemesis": RUN["nemesis"].with_default("all; in Docker also most others that TiKV promises to survive")},
@@ -157,8 +179,10 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     Each run has other faults, options and timing. Options that you give stay as they are. On TiKV, each run is a round:
     a deep run on a new cluster, which also draws the settings of the stores, and a workload unless you name one.
     """
-    typed = with_images(typed)
+    typed = with_images(typed, dry_run="dry-run" in typed)
     cluster = typed.pop("cluster", None)
+    if cluster not in (None, SIMULATED, NEW_IN_DOCKER):
+        raise UsageError(f"explore cannot search {cluster}, which the TOML file names: give {DOCKER} or {SIM}")
     if folder := typed.get("resume"):
         cluster = load("campaigns.tally").cluster_to_continue(Path(folder), cluster)
     if cluster == NEW_IN_DOCKER:
@@ -172,7 +196,7 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
 
 @cli.command(cls=GroupedCommand)
 @click.argument("file", required=False, type=click.Path(path_type=Path))
-@takes(
+@takes_with_file(
     _REAL_CLUSTER,
     {
         "time-limit": replace(RUN["time-limit"], help="Time after which no program is drawn. [default: 10m]"),
@@ -191,9 +215,12 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     },
     {name: RUN[name] for name in ("seed", "known", "only-new", "out")},
     ACCESS,
+    GUARDS,
     SERVERS,
     BINARIES,
     FUZZ,
+    usual_cluster=NEW_IN_DOCKER,
+    ignored_clusters=[SIMULATED],
 )
 @_JUNIT
 def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCode:
@@ -210,7 +237,7 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
 
 
 @cli.command("test-driver", cls=GroupedCommand)
-@takes(
+@takes_with_file(
     CLIENT,
     {
         "client": replace(
@@ -219,8 +246,11 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
     },
     _REAL_CLUSTER,
     ACCESS,
+    GUARDS,
     _OF_RELEASE,
     TEST_DRIVER,
+    usual_cluster=NEW_IN_DOCKER,
+    ignored_clusters=[SIMULATED],
 )
 def try_driver(typed: dict[str, Any]) -> ExitCode:
     """Test whether a client's driver follows the protocol.
@@ -246,17 +276,19 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
     JOBS,
     DETAILED_OUTPUT,
 )
+@CONFIG
+@dry_run_option("Print the runs with their faults, and stop.")
 @_JUNIT
-def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
+def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) -> ExitCode:
     """Run everything that a release must pass.
 
     FILE is a TOML file with workloads, faults, versions, seeds, limits and a budget; see 'Gate files' in the manual.
     """
-    return load("campaigns.gate").run_gate(file, typed, junit)
+    return load("campaigns.gate").run_gate(file, typed, junit, **given)
 
 
 @cli.command(cls=GroupedCommand)
-@takes(DRILL, OF_DRILLS_RUNS, BINARIES)
+@takes_with_file(DRILL, OF_DRILLS_RUNS, BINARIES)
 @click.option(
     "--limit",
     cls=GroupedOption,
@@ -265,7 +297,7 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     multiple=True,
     help="Bound for a column, for all failures or for one: 'lost <= 0', 'pd-dies: down < 15s'. May be repeated.",
 )
-@click.option("--dry-run", cls=GroupedOption, heading=Group.OUTPUT, is_flag=True, help="Print the failures and stop.")
+@dry_run_option("Print the failures and stop.")
 @_JUNIT
 def drill(typed: dict[str, Any], limit: tuple[str, ...], dry_run: bool, junit: Path | None) -> ExitCode:
     """Measure what each failure costs in money and seconds.
@@ -275,12 +307,12 @@ def drill(typed: dict[str, Any], limit: tuple[str, ...], dry_run: bool, junit: P
     By default the cluster is simulated, so its seconds are those of a model. The exit code is 1 for an anomaly or a
     broken limit, and 3 if a row or a limit is unknown, or a failure of --only did not run.
     """
-    return load("campaigns.drill.command").drill(with_images(typed), limit, junit, dry_run=dry_run)
+    return load("campaigns.drill.command").drill(with_images(typed, dry_run=dry_run), limit, junit, dry_run=dry_run)
 
 
 @cli.command("past-bugs")
 @click.argument("names", metavar="[NAME]...", nargs=-1)
-@takes(_OF_RELEASE, OUT, OUTPUT)
+@takes_with_file(_OF_RELEASE, OUT, OUTPUT, usual_cluster=NEW_IN_DOCKER)
 @_JUNIT
 def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Test a release for bugs that TiKV once had.
@@ -294,9 +326,9 @@ def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None)
 @cli.command()
 @click.argument("a")
 @click.argument("b")
-@takes(KNOWN, OUTPUT)
+@takes_with_file(KNOWN, OUTPUT)
 @click.option("--upgrade", metavar="RUNS", help="Also report on these runs, which upgraded a cluster from A to B.")
-@output_file_option("--out", "Write the comparison as an HTML page.")
+@output_file_option("--out", COMPARISON, "Write the comparison as an HTML page.")
 def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Path | None) -> ExitCode:
     """Compare the runs of two releases, or two drills.
 
@@ -307,7 +339,7 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
 
 
 @cli.command(cls=GroupedCommand)
-@takes(
+@takes_with_file(
     {
         name: RUN[name]
         for name in ("cluster", *CLIENT, "time-limit", "seed", "bug", "known", "only-new", "out", "upgrade-to", "deep")
@@ -315,6 +347,8 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
     ACCESS,
     HOSTS,
     KUBERNETES,
+    GUARDS,
+    {name: RUN[name] for name in ("api-version", "nodes", "latency", "zones", "round-trips", "client-zone")},
     {"nemesis": replace(RUN["nemesis"], help="With --hosts or k8s://: the faults that you allow.")},
     GUARANTEES,
     KEPT_DATA,
@@ -416,7 +450,7 @@ def known(**options: Any) -> ExitCode:
     DETAILED_OUTPUT,
     ONLY_FOR_REAL_RUNS,
 )
-@output_file_option("--save-scenario", "Save the shortest run as a scenario.")
+@output_file_option("--save-scenario", SCENARIO, "Save the shortest run as a scenario.")
 def shrink(source: Path, **given: Any) -> ExitCode:
     """Find the shortest run that still has the anomaly.
 
@@ -443,7 +477,7 @@ def bug_report(**given: Any) -> ExitCode:
 @click.argument("bugs", nargs=-1)
 @takes(OUTPUT)
 @path_option("--scenarios", "Write the shortest run with each bug to DIR.", metavar="DIR")
-@output_file_option("--table", "Update the table of found bugs in this Markdown file.")
+@output_file_option("--table", BUG_TABLE, "Update the table of found bugs in this Markdown file.")
 def selftest(bugs: tuple[str, ...], typed: dict[str, Any], scenarios: Path | None, table: Path | None) -> ExitCode:
     """Verify that the checkers find the planted bugs.
 
@@ -454,7 +488,7 @@ def selftest(bugs: tuple[str, ...], typed: dict[str, Any], scenarios: Path | Non
 
 @cli.command()
 @click.option("--runs", metavar="N", type=click.IntRange(1), default=100, show_default=True, help="Number of runs.")
-@output_file_option("--tally", "Count the runs of each commit in this JSON file.")
+@output_file_option("--tally", SOAK_TALLY, "Count the runs of each commit in this JSON file.")
 @takes(DETAILED_OUTPUT)
 def soak(runs: int, tally: Path | None, typed: dict[str, Any]) -> ExitCode:
     """Search for false alarms on the simulated cluster.
@@ -498,13 +532,17 @@ def new_workload(name: str) -> ExitCode:
 
 @new.command("k8s")
 @click.argument("namespace")
-@takes({"nemesis": replace(RUN["nemesis"], help="The faults that runs may inject. [default: all that work there]")})
+@takes(
+    {"nemesis": replace(RUN["nemesis"], help="The faults that runs may inject; required. all: all that work there.")}
+)
 def new_k8s(namespace: str, typed: dict[str, Any]) -> ExitCode:
     """Write the Kubernetes roles that runs in NAMESPACE need.
 
     The YAML file goes to this folder, and grants only the rights for the chosen faults.
     """
-    click.echo(load("cli.new").new_k8s(namespace, typed.get("nemesis"), Path.cwd()))
+    if "nemesis" not in typed:
+        raise UsageError("name the faults that need rights, such as --nemesis partition,kill,pause; or none, or all")
+    click.echo(load("cli.new").new_k8s(namespace, typed["nemesis"], Path.cwd()))
     return ExitCode.VALID
 
 
@@ -517,23 +555,43 @@ def new_examples() -> ExitCode:
 
 @cli.command()
 @takes(_DOCTOR_CLUSTER, ACCESS, HOSTS, {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}, OUTPUT)
-def doctor(**options: Any) -> ExitCode:
+@CONFIG
+def doctor(typed: dict[str, Any], config: Path | None) -> ExitCode:
     """Examine what works on this machine.
 
     With --cluster it also connects to that cluster, and reads one key. With --hosts it examines those nodes instead of
     this machine. --version, --pd-image and --kv-image name the images that it looks for. It downloads nothing.
     """
-    return load("cli.doctor").doctor(**options)
+    file = read_config(config)
+    if file.get("raw-cluster") and not {**file, **typed}.get("keyspace"):
+        if "cluster" in typed:
+            raise UsageError(
+                "doctor reads in a transaction, which raw-cluster in the TOML file forbids: omit --cluster"
+            )
+        file.pop("cluster", None)
+    images = {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}
+    return load("cli.doctor").doctor(with_shared({}, file, images, NEW_IN_DOCKER) | _with_own_cluster(typed, file))
 
 
 @cli.command()
 @click.argument("url", metavar="[pd://HOST:PORT]", default="")
 @click.option("--ssh", metavar="USER", help="The nodes are hosts with TiUP's units; log in as this user.")
 @click.option("--compose", metavar="PROJECT", help="The nodes are the containers of this Docker Compose project.")
-@takes({name: RUN[name] for name in ("cacert", "cert", "key")})
-def hosts(**options: Any) -> ExitCode:
+@takes(CERTIFICATES)
+@CONFIG
+def hosts(url: str, typed: dict[str, Any], config: Path | None, **options: Any) -> ExitCode:
     """Print a draft of the file for --hosts from a running cluster."""
-    return load("cli.hosts_commands").draft(**options)
+    if url or not options["compose"]:  # a project of Compose needs no address
+        found = _with_own_cluster(typed | ({"cluster": url} if url else {}), read_config(config))
+        url, typed = found.get("cluster", ""), {name: found[name] for name in CERTIFICATES if name in found}
+    return load("cli.hosts_commands").draft(url, typed=typed, **options)
+
+
+def _with_own_cluster(typed: dict[str, Any], file: dict[str, Any]) -> dict[str, Any]:
+    """Add from the TOML file a cluster at pd://, and how to reach it. Other clusters have no address to connect to."""
+    if parse_cluster({**file, **typed}.get("cluster", SIMULATED)).kind != "pd":
+        return typed
+    return with_shared(typed, file, _DOCTOR_CLUSTER | ACCESS | HOSTS)
 
 
 cli.add_command(cluster)

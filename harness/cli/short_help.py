@@ -154,7 +154,7 @@ SHORT_HELP: Final = {
     "list": ShortHelp(("list workloads", "list faults", "list runs"), ("--out", "--format")),
     "new": ShortHelp(("new workload ticket-sales", "new examples")),
     "new workload": ShortHelp(("new workload ticket-sales",)),
-    "new k8s": ShortHelp(("new k8s shop", "new k8s shop --nemesis kill,partition"), ("--nemesis",)),
+    "new k8s": ShortHelp(("new k8s shop --nemesis kill,partition", "new k8s shop --nemesis all"), ("--nemesis",)),
     "new examples": ShortHelp(("new examples",)),
     "cluster": ShortHelp(
         (

@@ -35,6 +35,7 @@ from quorumquake.harness.config.option_types import (
 from quorumquake.harness.config.options import ACCESS, ADVISORY, CLIENT, HOSTS, KUBERNETES, RUN, SERVERS, Output
 
 MOST_REPEATS: Final = 100  # of a drill
+GUARDS: Final = {"raw-cluster": RUN["raw-cluster"]}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -211,6 +212,7 @@ SHAPING_A_DRILL: Final = (
 OF_DRILLS_RUNS: Final = (
     SHAPING_A_DRILL
     | {name: RUN[name] for name in ("seed", "known", "only-new", "client-anomalies", "out", "no-keep-data")}
+    | GUARDS
     | ADVISORY
     | ACCESS
     | HOSTS

@@ -42,6 +42,7 @@ class ContractResult(msgspec.Struct):
         left_out: the reason for each test or claimed capability that was not tried.
         failure: why the cluster ended the tests early.
         exit_code: the exit code of the command.
+        tested: the cluster in words; empty if the tests did not get that far.
     """
 
     library: str = ""
@@ -53,6 +54,7 @@ class ContractResult(msgspec.Struct):
     left_out: dict[str, str] = {}
     failure: str = ""
     exit_code: ExitCode = ExitCode.UNKNOWN
+    tested: str = ""
 
     def conclude(self) -> None:
         """Set the exit code."""

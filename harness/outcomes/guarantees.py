@@ -11,7 +11,7 @@ from quorumquake.harness.core.text import printable, upper_first
 WAITING: Final = "testing"
 _REASON: Final = 300  # characters of a reason in a table
 NOT_APPLICABLE: Final = "not applicable"
-NOT_TESTED: Final = "not tested"  # the fault of which the promise speaks did not happen
+NOT_TESTED: Final = "not tested"  # its fault did not happen, or the user named a promise that is not applicable
 WITHOUT_FAULTS: Final = ", without faults"
 
 
@@ -29,6 +29,7 @@ class GuaranteeRow(msgspec.Struct):
         known: the bug reports that explain accepted anomalies.
         fault_words: the faults in words, with those that the workload caused itself; empty if there were none.
         assumed: what the valid runs assume or leave unchecked.
+        tested: the cluster, in words. ``versions`` has those that real servers have reported.
     """
 
     name: str
@@ -42,6 +43,8 @@ class GuaranteeRow(msgspec.Struct):
     known: str = ""
     fault_words: str = ""
     assumed: list[str] = []
+    tested: str = ""
+    versions: str = ""
 
     @property
     def shown_verdict(self) -> str:
@@ -61,4 +64,6 @@ class GuaranteeRow(msgspec.Struct):
     @property
     def shown_faults(self) -> str:
         """The faults in words, or that there were none."""
-        return self.fault_words or ("nothing" if self.verdict == NOT_APPLICABLE else "no faults")
+        return self.fault_words or (
+            "nothing" if self.verdict in (NOT_APPLICABLE, NOT_TESTED) and not self.runs else "no faults"
+        )

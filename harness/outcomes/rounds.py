@@ -127,6 +127,7 @@ class RoundsSummary(msgspec.Struct, frozen=True):
         against: the other build, as the user named it. ``lockstep_rounds`` counts the rounds that have compared it.
         aimed: the number of rounds for each component that ``--diff`` changes.
         changed_lines: what they have run of that diff. ``lcov`` is the path of the file with these lines, or empty.
+        tested: the cluster and its release, in words.
     """
 
     folder: str
@@ -156,3 +157,4 @@ class RoundsSummary(msgspec.Struct, frozen=True):
     aimed: dict[str, int] = {}
     changed_lines: ChangedLines | None = None
     lcov: str = ""
+    tested: str = ""

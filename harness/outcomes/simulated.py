@@ -50,6 +50,7 @@ class SearchSummary(msgspec.Struct):
         reached: in how many runs the cluster reached each state.
         interrupted: whether a signal ended the search.
         folder: the folder of the search; empty if it could not be made.
+        tested: the cluster, in words, as in the summary of a search on real servers.
     """
 
     workload: str
@@ -62,6 +63,7 @@ class SearchSummary(msgspec.Struct):
     findings: list[SearchFinding] = []
     interrupted: bool = False
     folder: str = ""
+    tested: str = "a simulated cluster"
 
     def add(self, outcome: RunOutcome) -> None:
         """Add a run to the totals. Each rare state that it reached counts once."""

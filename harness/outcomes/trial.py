@@ -80,6 +80,7 @@ class RunOutcome(msgspec.Struct):
         effort: how hard the run has tested; unset if the trial has no run folder.
         drill: only if this is no run, but the verdict on the runs of a drill: its table and its limits.
         crowding: as in ``Results``.
+        dropped: only if this is no run, but the verdict on a gate's budget: the names of the runs that it dropped.
     """
 
     code: ExitCode
@@ -104,6 +105,7 @@ class RunOutcome(msgspec.Struct):
     effort: Effort | msgspec.UnsetType = msgspec.UNSET
     drill: DrillResult | msgspec.UnsetType = msgspec.UNSET
     crowding: str | msgspec.UnsetType = msgspec.UNSET
+    dropped: list[str] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def verdict(self) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.cluster.built_docker import make_images
+from quorumquake.cluster.built_docker import make_images, name_images
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.command_options import BINARIES
 from quorumquake.harness.config.image_names import is_binary
@@ -23,8 +23,10 @@ from quorumquake.reports.console import say
 _BINARY_OPTIONS: Final = {"pd": "pd-binary", "tikv": "kv-binary"}
 
 
-def with_images(typed: Mapping[str, Any]) -> dict[str, Any]:
+def with_images(typed: Mapping[str, Any], *, dry_run: bool = False) -> dict[str, Any]:
     """Make the images of ``--kv-binary``, ``--pd-binary`` and a binary in ``--against``, and return their options.
+
+    A dry run only examines the binaries, and needs no engine.
 
     Raises:
         UsageError: the options do not fit together, or a file is no program.
@@ -35,12 +37,13 @@ def with_images(typed: Mapping[str, Any]) -> dict[str, Any]:
         raise UsageError(f"a binary needs --cluster {NEW_IN_DOCKER}")
     if options.get("scheduler"):
         raise UsageError("the workers of --scheduler cannot get a binary: give them an image, and use --kv-image")
+    make = name_images if dry_run else make_images
     chosen = {name: option.default for name, option in SERVERS.items()} | with_topology_read(options)
     names = {role: chosen[option] for role, option in IMAGE_OPTIONS.items()}
     if binaries := {role: Path(typed[option]) for role, option in _BINARY_OPTIONS.items() if option in typed}:
-        options["version"] = asyncio.run(make_images(names, binaries, chosen["version"], say))
+        options["version"] = asyncio.run(make(names, binaries, chosen["version"], say))
         options |= {option: names[role] for role, option in IMAGE_OPTIONS.items()}  # a file may name others
     if is_binary(against := options.get("against", "")):
-        tag = asyncio.run(make_images({"tikv": names["tikv"]}, {"tikv": Path(against)}, "", say))
+        tag = asyncio.run(make({"tikv": names["tikv"]}, {"tikv": Path(against)}, "", say))
         options["against"] = f"{names['tikv']}:{tag}"
     return options

@@ -5,8 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import functools
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextvars import ContextVar
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -14,6 +13,7 @@ from quorumquake.cluster.api import READ_REPLICAS, READ_TABLES, READ_WEAKLY, REL
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.hosts.docker.dry_run import dry_run, is_dry_run, say_assumed
 from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
@@ -59,7 +59,6 @@ _UNLISTED: Final = {
     READ_TABLES: _NO_CLIENT_GO,
     READ_WEAKLY: _NO_CLIENT_GO,
 }
-_ON_ASSUMPTION: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("on assumption", default=None)
 
 
 class ClusterOffer(NamedTuple):
@@ -144,14 +143,9 @@ def _access_of(options: RunOptions) -> Access:
     return access
 
 
-@contextlib.contextmanager
-def without_engine(say: Callable[[str], None]) -> Iterator[None]:
-    """Allow planning a new Docker cluster without an engine within this block; ``say`` receives what was assumed."""
-    token = _ON_ASSUMPTION.set(functools.cache(say))  # ``offer_of`` and ``plan_run`` both make a cluster
-    try:
-        yield
-    finally:
-        _ON_ASSUMPTION.reset(token)
+def without_engine(say: Callable[[str], None]) -> contextlib.AbstractContextManager[None]:
+    """Plan a dry run within this block: it needs no engine, and changes none. ``say`` receives what was assumed."""
+    return dry_run(functools.cache(say))  # ``offer_of`` and ``plan_run`` both make a cluster
 
 
 def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) -> Cluster:
@@ -161,8 +155,8 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
 
     def new(servers: DockerOptions) -> DockerCluster:
         servers = dataclasses.replace(servers, subnet=current_slot().own_subnet(servers.subnet))
-        if (say := _ON_ASSUMPTION.get()) and not engine_answers():
-            say(ASSUMED)
+        if is_dry_run() and not engine_answers():
+            say_assumed(ASSUMED)
             return AssumedDockerCluster(servers, options.used_library, options.releases[1:])
         return DockerCluster.new(servers, "", options.used_library, options.releases[1:])
 

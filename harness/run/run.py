@@ -16,6 +16,7 @@ from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec, write_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EARLY_STOPS, NOT_UNDONE, EnvironmentFailure, ExitCode, describe, worst_code
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.verdict import Results, code_of
@@ -131,10 +132,9 @@ def faults_left(spec: RunSpec, folder: RunFolder) -> EnvironmentFailure | None:
     if spec.cluster_choice.in_kubernetes:
         return EnvironmentFailure(f"these faults were not seen to end: {kinds}. Their leases end them; check the pods")
     if spec.hosts:
-        heal = f"`quorumquake cluster heal --hosts {spec.hosts}`"
+        heal = f"`{command_text('cluster', 'heal', '--hosts', spec.hosts)}`"
         return EnvironmentFailure(
             f"these faults were not seen to end: {kinds}. Their leases end them; to be sure, run {heal}"
         )
-    return EnvironmentFailure(
-        f"these faults may still be in force on {spec.cluster}: {kinds}. Run `quorumquake cluster heal {folder.path}`"
-    )
+    heal = command_text("cluster", "heal", folder.path)
+    return EnvironmentFailure(f"these faults may still be in force on {spec.cluster}: {kinds}. Run `{heal}`")

@@ -61,7 +61,9 @@ def test_options_that_were_replaced_work_and_warn(at_home, tmp_path):
 
 @pytest.mark.long
 def test_a_gate_passes(at_home, tmp_path):
-    done = call("gate", "gate.toml", "--out", tmp_path, "--junit", tmp_path / "gate.xml")
+    assert call("gate", "gate.toml", "--out", tmp_path).code == 2  # since 0.7.0, a gate must name its cluster
+    (config := tmp_path / "config.toml").write_text('cluster = "sim"')
+    done = call("gate", "gate.toml", "--config", config, "--out", tmp_path, "--junit", tmp_path / "gate.xml")
     assert done.code == 0, done
 
 

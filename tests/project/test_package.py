@@ -163,7 +163,8 @@ def documented_steps(system):
 def simulated_gate():
     """The gate file of these jobs, for short runs on the simulated cluster instead of TiKV in Docker."""
     gate = (ROOT / "docs/how-to/ci.md").read_text().partition("```toml\n")[2].partition("```")[0]
-    return re.sub(r"^(versions|cluster|\w+-image) = .*\n", "", gate, flags=re.MULTILINE).replace('"3m"', '"10s"')
+    gate = gate.replace('cluster = "docker"', 'cluster = "sim"')
+    return re.sub(r"^(versions|\w+-image) = .*\n", "", gate, flags=re.MULTILINE).replace('"3m"', '"10s"')
 
 
 def installed_names(requirements):

@@ -8,6 +8,7 @@ from contextlib import closing
 from typing import NamedTuple
 
 from quorumquake.cluster.hosts.docker import locality, remote
+from quorumquake.cluster.hosts.docker.dry_run import is_dry_run
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.free_memory import FreeMemory
 from quorumquake.harness.system.cores import allowed_cores, cpu_quota, siblings_together
@@ -43,17 +44,21 @@ def measure_capacity() -> Capacity:
         EnvironmentFailure: the engine does not answer, or starts no container.
     """
     with closing(Engine()) as engine:
-        if is_local := locality.shares_machine(engine):
+        is_local = locality.shares_machine(engine)
+        memory = FreeMemory(engine, shares_machine=is_local)
+        if is_dry_run():  # it assumes that containers get what the harness has, or what the remote machine has
+            cores, quota = (siblings_together(os.sched_getaffinity(0)), math.inf) if is_local else ((), usable_cores())
+        elif is_local:
             with locality.probe_container(engine) as (_, pid):
                 cores = siblings_together(os.sched_getaffinity(pid) & os.sched_getaffinity(0))
                 quota = cpu_quota(pid)
         else:
             (status,) = remote.try_commands(engine, [["cat", "/proc/self/status"]])
             cores, quota = tuple(sorted(allowed_cores(status.out))), usable_cores()
-        room = FreeMemory(engine, shares_machine=is_local).at_least()
+        room = (memory.of_harness() if is_local else memory.at_most()) if is_dry_run() else memory.at_least()
         pools = (each["IPAM"].get("Config") or () for each in engine.call_blocking(engine.api.networks))
         subnets = tuple(pool["Subnet"] for each in pools for pool in each if "." in pool.get("Subnet", ""))
-        can_pin = bool(cores and engine.info.get("CPUSet"))
+        can_pin = bool((cores or is_dry_run()) and engine.info.get("CPUSet"))
         cores = cores or tuple(range(engine.info.get("NCPU") or 1))
         disk = str(locality.root_of(engine) or "")
         return Capacity(cores, room.free if room else 0, min(quota, cpu_quota()), is_local, can_pin, subnets, disk)

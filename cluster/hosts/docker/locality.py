@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.api import Capability
+from quorumquake.cluster.hosts.docker.dry_run import is_dry_run
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, PART, Engine, remove_container
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
 from quorumquake.cluster.hosts.host import MachineLimits
@@ -41,7 +42,7 @@ def shares_machine(engine: Engine) -> bool:
     """
     if not shares_kernel(engine) or engine.is_rootless:
         return False
-    return _listens_here(engine) or _starts_containers_here(engine)
+    return _listens_here(engine) or is_dry_run() or _starts_containers_here(engine)
 
 
 def own_socket(engine: Engine) -> str:
@@ -79,15 +80,19 @@ def limits_of_containers(engine: Engine) -> MachineLimits:
     Raises:
         EnvironmentFailure: the engine does not answer.
     """
-    open_files = None
+    open_files = None if is_dry_run() else _open_files_of_containers(engine)
     free = None
     size = 0
-    with probe_container(engine) as (_, pid), contextlib.suppress(OSError):
-        hard_limit = re.search(r"^Max open files +\S+ +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
-        open_files = hard_limit and int(hard_limit[1])
     with contextlib.suppress(OSError):
         size, _, free = shutil.disk_usage(engine.info.get("DockerRootDir", ""))
     return MachineLimits(open_files, free, size)
+
+
+def _open_files_of_containers(engine: Engine) -> int | None:
+    with probe_container(engine) as (_, pid), contextlib.suppress(OSError):
+        hard_limit = re.search(r"^Max open files +\S+ +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
+        return hard_limit and int(hard_limit[1])
+    return None
 
 
 def root_of(engine: Engine) -> Path | None:

@@ -17,6 +17,7 @@ from quorumquake.cluster.hosts.inventory.node import InventoryHost
 from quorumquake.cluster.hosts.inventory.servers import InventoryServers
 from quorumquake.cluster.hosts.inventory.ssh import Ssh
 from quorumquake.cluster.hosts.inventory.systemd import SystemdHost
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import all_of
 
@@ -67,7 +68,7 @@ class Inventory:
         except JobExists:
             raise JobExists(
                 f"another run uses {name}: wait until it ends; if it was killed, wait {LEASE_S} s or run "
-                f"`quorumquake cluster heal --hosts {self.path}`"
+                f"`{command_text('cluster', 'heal', '--hosts', self.path)}`"
             ) from None
         self._reserved[name] = lease
 
@@ -90,7 +91,9 @@ class Inventory:
         await self.require_running()
         for name, residue in zip(self.hosts, await all_of(map(self.residue, self.hosts)), strict=True):
             if residue:
-                raise EnvironmentFailure(f"{name} has {residue}: run `quorumquake cluster heal --hosts {self.path}`")
+                raise EnvironmentFailure(
+                    f"{name} has {residue}: run `{command_text('cluster', 'heal', '--hosts', self.path)}`"
+                )
         for name, found in zip(
             self.hosts, await all_of(self.missing_prerequisites(each, needs) for each in self.hosts), strict=True
         ):

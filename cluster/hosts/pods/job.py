@@ -123,7 +123,8 @@ class RunJob:
             reason = (pod.why_stuck(NAME) if pod else "") or next((each["message"] for each in lasting), "")
             if reason or time.monotonic() > deadline:
                 reason = reason or (events[-1]["message"] if events else f"not in {START_S:g} s")
-                hint = f": `quorumquake new k8s {self.space.name}` writes it" if "serviceaccount" in reason else ""
+                command = f"quorumquake new k8s {self.space.name} --nemesis FAULTS"
+                hint = f": `{command}` writes it" if "serviceaccount" in reason else ""
                 raise EnvironmentFailure(f"the Job {self.name} does not start: {reason}{hint}")
             await asyncio.sleep(0.5)
         raise KeyboardInterrupt
@@ -190,7 +191,7 @@ async def require_rights(space: Namespace, rights: dict[Right, str], who: str) -
         purposes = " and ".join(dict.fromkeys(rights[right] for right in missing))
         raise EnvironmentFailure(
             f"for {purposes}, {who} needs the right to {', '.join(map(' '.join, missing))} in the namespace "
-            f"{space.name}: `quorumquake new k8s {space.name}` writes the roles"
+            f"{space.name}: `quorumquake new k8s {space.name} --nemesis FAULTS` writes the roles"
         )
 
 

@@ -14,7 +14,7 @@ from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.cluster.tikv.releases import FAIR_LOCKS_SINCE, MODES_SINCE, lacking
-from quorumquake.harness.campaigns.batch import announce_notes
+from quorumquake.harness.campaigns.batch import announce_notes, cluster_words
 from quorumquake.harness.campaigns.driver_contract.dialogue import ContractTest
 from quorumquake.harness.campaigns.driver_contract.raw_calls import RAW_CALLS
 from quorumquake.harness.campaigns.driver_contract.suite import TESTS, TRANSACTIONS, ContractSuite
@@ -47,6 +47,8 @@ def try_driver(typed: Mapping[str, Any]) -> ExitCode:
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
         raise UsageError("test-driver needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
     spec = RunSpec(workload="raw" if options.raw else "test-driver", **fields_of_run(given, {}))
+    if spec.raw_cluster and not (options.raw or spec.keyspace):
+        raise UsageError("raw keys and transactions must not share a cluster: with --raw-cluster, add --raw")
 
     suite = ContractSuite(_driver_command(spec), _excluded(spec, options))
     result = suite.result
@@ -56,6 +58,7 @@ def try_driver(typed: Mapping[str, Any]) -> ExitCode:
         if options.raw and "raw-get" not in facts.can:
             raise UsageError(f"--raw needs `raw-get`, which the driver of {facts.title} lacks")
         try:
+            result.tested = cluster_words([spec])
             tests = _TestsOnCluster(suite, replace(spec, library=facts))
             tests.cluster.run(tests.carry_out())
         except EnvironmentFailure as failure:

@@ -33,7 +33,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.run.servers import fields_of_run, with_topology_read
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.fuzz import fuzz_text, outcomes_of
+from quorumquake.reports.fuzz import fuzz_facts, fuzz_text, outcomes_of
 
 _OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values", SUBSCRIBE}
 _DEFAULTS: Final = {"cluster": "docker", "time-limit": 600.0, "concurrency": 6}
@@ -50,7 +50,7 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
         junit_file: where to write the result as JUnit XML, if anywhere.
     """
     result = run_fuzz(file, typed)
-    code = write_for_ci(outcomes_of(result), junit_file, ExitCode(result.exit_code))
+    code = write_for_ci(outcomes_of(result), junit_file, ExitCode(result.exit_code), fuzz_facts(result)["cluster"])
     if typed.get("format") == "json":
         show(as_json(result))
     else:
@@ -140,6 +140,8 @@ def _checked(typed: Mapping[str, Any]) -> tuple[RunSpec, FuzzOptions]:
     nemeses = tuple(typed.get("nemesis", ()))
     spec = RunSpec(workload="fuzz", **fields_of_run(given, {}) | {"nemesis": nemeses, "client": CLIENT_GO})
     require_fitting(spec)
+    if spec.raw_cluster and not spec.keyspace:
+        raise UsageError("raw keys and transactions must not share a cluster: with --raw-cluster, fuzz cannot run")
     if spec.change_feed and not spec.cluster_choice.owned:
         raise UsageError(
             "programs follow the change feed only with --cluster docker; elsewhere use `run --change-feed`"

@@ -24,6 +24,7 @@ from quorumquake.harness.check.stored_run import read_description, read_results
 from quorumquake.harness.config.command_options import SHRINK, ShrinkOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
 from quorumquake.harness.core.text import count, listed
@@ -109,7 +110,7 @@ def _finding_to_shrink(source: RunFolder, spec: RunSpec, results: Results) -> tu
     if not spec.uses_library:
         raise UsageError("a run on an SQL database or a running service cannot shrink: new clusters have only TiKV")
     if results.stage != "judged":
-        raise UsageError(f"the run {source.path} has no verdict; use `quorumquake check {source.path}` first")
+        raise UsageError(f"the run {source.path} has no verdict; use `{command_text('check', source.path)}` first")
     if not (findings := anomalies_by_sort(results)):
         raise UsageError("the run has no anomaly, and nothing that is only reported")
     return next(iter(findings.items()))

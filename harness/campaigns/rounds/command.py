@@ -13,11 +13,12 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.campaigns.batch import write_for_ci
+from quorumquake.harness.campaigns.batch import cluster_words, write_for_ci
 from quorumquake.harness.campaigns.job_plan import Demand
 from quorumquake.harness.campaigns.jobs import plan_machines, show_plans, side_by_side
 from quorumquake.harness.campaigns.loop import Limits, carry_out
 from quorumquake.harness.campaigns.processes import is_stopping
+from quorumquake.harness.campaigns.rounds.aiming import describe_aims
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
 from quorumquake.harness.campaigns.rounds.deep_run import round_spec
@@ -34,7 +35,7 @@ from quorumquake.harness.campaigns.rounds.pull_request import (
 from quorumquake.harness.campaigns.rounds.release import oldest
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
-from quorumquake.harness.campaigns.rounds.survey import EngineSurvey, survey_engine
+from quorumquake.harness.campaigns.rounds.survey import EngineSurvey, preview_engine, survey_engine
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import continued, followed, new_folder, reserved, with_release, write_tally
 from quorumquake.harness.campaigns.workers import Worker, workers
@@ -42,7 +43,7 @@ from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS, ExploreOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import SIM
-from quorumquake.harness.config.options import RUN
+from quorumquake.harness.config.options import RUN, RunSpec
 from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import (
     EnvironmentFailure,
@@ -54,6 +55,7 @@ from quorumquake.harness.core.errors import (
 )
 from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.rounds import RoundsSummary
+from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
 from quorumquake.reports.console import as_json, say, say_notes, show
@@ -89,14 +91,14 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         tally = _tally_of(folder, workload, typed)
         require_single_requests(tally)
         add_diff(tally, options.diff, folder)
+        if options.dry_run:
+            return _preview(tally, options, limits)
         sample = _checked_sample(tally)
         corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
         usable, common = survey(machines, sample, tally.diff)
         demand = Demand.of_round(round_spec(sample), in_lockstep=bool(tally.lockstep))
         plans = plan_machines(usable, demand, options.jobs, limits.trials)
-        if options.dry_run:
-            return show_plans(plans, options.format)
         jobs = side_by_side(plans)
         tally.nemeses, tally.changed_code = common.nemeses, common.changed_code
         tally.set_themes(common.themes)
@@ -129,7 +131,20 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             codes.append(ExitCode.INTERRUPTED)
         code = worst_code([*codes, code_of_search(tally)])
         summary = summarise_search(folder, tally, code, interrupted=is_stopped, version=common.version)
-        return _present(summary, options, junit_file)
+        tested = _tested_words(round_spec(sample), common.version)
+        return _present(msgspec.structs.replace(summary, tested=tested), options, junit_file)
+
+
+def _preview(tally: RoundsTally, options: ExploreOptions, limits: Limits) -> ExitCode:
+    """Print at what the search would aim, and how its jobs would share the machines."""
+    with without_engine(lambda _: None):  # the survey names these assumptions
+        sample = _checked_sample(tally)
+        demand = Demand.of_round(round_spec(sample), in_lockstep=bool(tally.lockstep))
+    if tally.diff:
+        say(describe_aims(tally.diff))
+    with workers(options.scheduler, simulated=False) as machines:
+        usable, _ = survey(machines, sample, tally.diff, dry_run=True)
+        return show_plans(plan_machines(usable, demand, options.jobs, limits.trials, dry_run=True), options.format)
 
 
 def _tally_of(folder: Path | None, workload: str | None, typed: Mapping[str, Any]) -> RoundsTally:
@@ -151,13 +166,19 @@ def _announce(tally: RoundsTally, folder: Path, engines: int, on_known_bugs: Ite
         say(sentence)
 
 
+def _tested_words(sample: RunSpec, version: str) -> str:
+    """Name the cluster of the rounds and its images, with the version that TiKV reports if the tag is another."""
+    words = cluster_words([sample])
+    return words if version.removeprefix("v") in words else f"{words}, TiKV {version}"
+
+
 def _present(summary: RoundsSummary, options: ExploreOptions, junit_file: Path | None) -> ExitCode:
     """Write the page of a search, print its result, and return the exit code."""
     summary = msgspec.structs.replace(
         summary, lcov=written_lcov(summary), report=write_search_page(rounds_overview(summary))
     )
     show(as_json(summary) if options.format == "json" else rounds_text(summary, details=options.details))
-    return write_for_ci(rounds_overview(summary).outcomes(), junit_file, summary.exit_code)
+    return write_for_ci(rounds_overview(summary).outcomes(), junit_file, summary.exit_code, summary.tested)
 
 
 def limits_of(options: ExploreOptions) -> Limits:
@@ -180,7 +201,9 @@ def _checked_sample(tally: RoundsTally) -> RoundOrder:
     return sample
 
 
-def survey(candidates: Sequence[Worker], sample: RoundOrder, diff: Diff | None) -> tuple[list[Worker], EngineSurvey]:
+def survey(
+    candidates: Sequence[Worker], sample: RoundOrder, diff: Diff | None, *, dry_run: bool = False
+) -> tuple[list[Worker], EngineSurvey]:
     """Return a machine for each Docker engine that can plan the sample round, and what all of them offer.
 
     Only one machine may divide an engine among its jobs.
@@ -191,7 +214,8 @@ def survey(candidates: Sequence[Worker], sample: RoundOrder, diff: Diff | None) 
     by_engine: dict[str, Worker] = {}
     surveys: list[EngineSurvey] = []
     errors: list[Exception] = []
-    for machine, future in [(each, each.submit(partial(survey_engine, sample, diff))) for each in candidates]:
+    task = partial(preview_engine, sample) if dry_run else partial(survey_engine, sample, diff)
+    for machine, future in [(each, each.submit(task)) for each in candidates]:
         try:
             found = machine.result(future)
         except (QuorumquakeError, ImportError, OSError) as error:

@@ -26,7 +26,7 @@ from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.changed_code import ChangedCode
 from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.run.clusters import offer_of
+from quorumquake.harness.run.clusters import offer_of, without_engine
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.nemesis.network_faults import ZoneLoss
 from quorumquake.nemesis.registry import NemesisOption, expand, select, why_unavailable
@@ -51,6 +51,21 @@ class EngineSurvey(msgspec.Struct, frozen=True):
     themes: dict[str, tuple[str, ...]] = {}
     version: str = ""
     changed_code: ChangedCode | None = None
+
+
+def preview_engine(sample: RoundOrder) -> EngineSurvey:
+    """Stand in for ``survey_engine`` in a dry run: plan the sample round, but pull no image and run none."""
+    notes: list[str] = []
+    with without_engine(notes.append):
+        spec = round_spec(sample)
+        notes += notes_of([plan_run(spec).cluster])
+        if wanted := sample.given.get("nemesis"):
+            offer = offer_of(spec, prepared_for=NemesisOption.of(wanted).beyond_all())
+            select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
+    engine_id = ""
+    with suppress(EnvironmentFailure), closing(Engine()) as engine:
+        engine_id = engine.info.get("ID", "")
+    return EngineSurvey(engine_id, (), tuple(notes), version=spec.releases[0])
 
 
 def survey_engine(sample: RoundOrder, diff: Diff | None = None) -> EngineSurvey:

@@ -89,7 +89,7 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
         show(as_json(summary))
     else:
         show(search_text(summary) if options.details else search_screen(summary, code, page))
-    return write_for_ci(overview.outcomes(), junit_file, code)
+    return write_for_ci(overview.outcomes(), junit_file, code, summary.tested)
 
 
 def _checked_search(tally: SimulatedTally, out: Mapping[str, str]) -> RunSearch:

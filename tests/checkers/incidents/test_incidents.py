@@ -109,7 +109,7 @@ def test_a_hostile_node_stays_text(judged):
 
 @pytest.mark.long
 def test_the_terminal_junit_and_the_summary_of_a_gate_begin_with_the_same_sentence(tmp_path):
-    options = "[options]\nbug = 'drop-secondary'\ntime-limit = '4s'\n"
+    options = "[options]\ncluster = 'sim'\nbug = 'drop-secondary'\ntime-limit = '4s'\n"
     (tmp_path / "gate.toml").write_text(f"workloads = ['bank']\nnemesis = ['none']\nseeds = '1'\n{options}")
     github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(tmp_path / "summary.md")}
     gate = quorumquake("gate", "gate.toml", "--junit", "junit.xml", cwd=tmp_path, **github)

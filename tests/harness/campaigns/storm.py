@@ -21,7 +21,7 @@ GATE: Final = """
 workloads = ["register"]
 nemesis = ["none"]
 seeds = "1-4"
-options = {time-limit = "1s"}
+options = {cluster = "sim", time-limit = "1s"}
 """
 COMMANDS: Final = (
     "run register --seeds 1-4 --time-limit 1s --nemesis none --junit junit.xml --format json --details",

@@ -24,7 +24,7 @@ SHORT = ("--only", "store-dies", "--failure-time", "10s", "--payments", "10")
 
 def cases(file):
     """Return the tags of the problems of each test in a JUnit file."""
-    suite = ET.parse(file).getroot()
+    suite = ET.parse(file).findall("testcase")
     return {case.get("name"): [each.tag for each in case if each.get("message")] for case in suite}
 
 
@@ -66,7 +66,7 @@ def test_a_dry_run_names_the_failures_and_a_limit_that_will_be_unknown(tmp_path,
     ],
 )
 def test_a_wrong_table_of_a_gate_is_refused(tmp_path, text, named):
-    (tmp_path / "gate.toml").write_text(text)
+    (tmp_path / "gate.toml").write_text(f"{text}\n[options]\ncluster = 'sim'")
     with pytest.raises(UsageError, match=named):
         run_gate(tmp_path / "gate.toml", {"out": str(tmp_path / "runs")}, None)
     assert not (tmp_path / "runs").exists()
@@ -133,7 +133,7 @@ def test_a_gate_keeps_its_budget_and_its_own_limits_apart_from_the_drill(tmp_pat
         nemesis = ["none"]
         budget = "1ms"
         limits = ["p99 < 200ms"]
-        options = { time-limit = "3s" }
+        options = { cluster = "sim", time-limit = "3s" }
         [drill]
         only = ["store-dies"]
         repeat = 3
@@ -148,6 +148,8 @@ def test_a_gate_keeps_its_budget_and_its_own_limits_apart_from_the_drill(tmp_pat
     assert cases(tmp_path / "junit.xml") == {
         "register, none, seed 1": [],
         "drill, seed 1": [],
+        "budget": ["error"],
+        **{f"{run}, seed {seed}": ["skipped"] for run in ("register, none", "drill") for seed in (2, 3)},
         "drill": ["error"],
         "drill: store-dies": [],
     }

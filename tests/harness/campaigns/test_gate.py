@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.harness.campaigns.gate import _GateRunner, _runs, read_gate, run_gate
+from quorumquake.harness.campaigns.gate import _runs, read_gate, run_gate
+from quorumquake.harness.campaigns.gate_runner import GateRunner
 from quorumquake.harness.config.option_types import SEEDS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count
@@ -32,6 +33,7 @@ def run(folder, *words):
 
 def gate(folder, text, *words):
     (folder / "gate.toml").write_text(text)
+    (folder / "quorumquake.toml").write_text('cluster = "sim"')
     github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(folder / "summary.md")}
     return quorumquake("gate", "gate.toml", *words, cwd=folder, **github)
 
@@ -74,12 +76,14 @@ def test_a_gate_runs_all_combinations_and_leaves_out_repetitions(tmp_path):
         options = {time-limit = "6s"}
     """
     done = gate(tmp_path, text, "--format", "json")
-    assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
-    names = {each["name"] for each in json.loads(done.stdout)}
+    assert done.returncode == ExitCode.UNKNOWN, done.stdout + done.stderr
+    *runs, budget = json.loads(done.stdout)
+    names = {each["name"] for each in runs}
     assert names == {
         f"{workload}, {nemesis}, seed 1" for workload in ("bank", "register") for nemesis in ("none", "partition")
     }
-    assert "allowed 1 repetition of 50" in done.stderr
+    assert "allowed 1 repetition of 50" in budget["summary"]
+    assert len(budget["dropped"]) == 4 * 49
 
 
 @pytest.mark.long
@@ -95,7 +99,7 @@ def test_a_broken_limit_fails_the_gate_and_is_reported_to_ci(tmp_path):
     assert done.returncode == ExitCode.ANOMALY, done.stderr
     assert "throughput > 100000, but it was" in done.stdout
     assert "::error title=register" in done.stderr
-    [case] = ET.parse(tmp_path / "junit.xml").getroot()
+    [case] = ET.parse(tmp_path / "junit.xml").findall("testcase")
     assert case.find("failure").get("message") == "A limit was broken"
     assert case.find("failure").get("type") == "broken limit"
     assert "| register, none, seed 1 | broken limit |" in (tmp_path / "summary.md").read_text()
@@ -214,7 +218,7 @@ def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, 
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     Path("known.toml").write_text(KNOWN)
-    options = '[options]\ntime-limit = "3s"'
+    options = '[options]\ncluster = "sim"\ntime-limit = "3s"'
     text = f'workloads = ["set"]\nnemesis = ["none"]\nseeds = "1"\nknown = "known.toml"\nlimits = {limits}\n{options}'
     Path("gate.toml").write_text(text)
     assert run_gate(Path("gate.toml"), {"details": True}, Path("junit.xml")) == code
@@ -226,7 +230,7 @@ def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, 
     assert "::warning title=known anomalies::PAY-17" in err
     assert ("no such peer" in out) == ("new" in panics)
     suite = ET.parse("junit.xml").getroot()
-    cases = {case.get("name"): case for case in suite}
+    cases = {case.get("name"): case for case in suite.iter("testcase")}
     assert (suite.get("tests"), suite.get("skipped"), suite.get("failures")) == ("3", "2", str(int(code)))
     assert cases["known: tikv#12345 (server-crash)"].find("skipped").get("message") == words
     summary = Path("summary.md").read_text()
@@ -348,7 +352,7 @@ def test_a_gate_keeps_only_the_data_of_its_first_failure(tmp_path, monkeypatch):
     monkeypatch.setattr("quorumquake.harness.campaigns.trial.RunTrial.carry_out", carry_out)
     spec = make_spec("bank")
     with ThreadPoolExecutor(1) as executor:
-        runner = _GateRunner(executor)
+        runner = GateRunner(executor)
         for seeds in ((1, 2, 3), (4,)):
             runner.run({str(seed): dataclasses.replace(spec, cluster="docker", seed=seed) for seed in seeds})
     assert [path.name for path in tmp_path.iterdir()] == ["2"]

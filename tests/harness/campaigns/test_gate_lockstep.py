@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.campaigns import compare, gate
+from quorumquake.harness.campaigns.gate_runner import ATTEMPTS
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
@@ -144,14 +145,14 @@ def test_a_mistake_is_refused_before_the_first_run(run_gate, table, text, named)
 def test_a_change_fails_the_gate_only_on_request(monkeypatch, run_gate, *, found, table, words, code, tags):
     made_up_searches(monkeypatch, [found])
     ended, text = run_gate(table, "--junit", "junit.xml", *words)
-    assert (ended, [each.tag for case in ET.parse("junit.xml").getroot() for each in case]) == (code, tags)
+    assert (ended, [each.tag for each in ET.parse("junit.xml").iterfind("testcase/*")]) == (code, tags)
     assert ("accepted" if words else SIGNATURE if found is CHANGED else found.rule) in text
     assert "broken rule" not in Path("junit.xml").read_text()
 
 
 def test_a_search_whose_environment_fails_is_repeated_and_decides_nothing(monkeypatch, run_gate, call):
     specs = made_up_searches(monkeypatch, failure="no space left")
-    assert (run_gate()[0], len(specs)) == (ExitCode.ENVIRONMENT, gate.ATTEMPTS)
+    assert (run_gate()[0], len(specs)) == (ExitCode.ENVIRONMENT, ATTEMPTS)
     code, comparison = compared(call)
     assert code == ExitCode.UNKNOWN
     assert "no space left" in comparison["undecided"][0]

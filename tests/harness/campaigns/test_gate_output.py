@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from quorumquake.harness.campaigns import gate, trial
+from quorumquake.harness.campaigns import gate, gate_runner, trial
 from quorumquake.harness.campaigns.batch import publish
 from quorumquake.harness.campaigns.batch import tested_words as words_on
 from quorumquake.harness.cli import invoke
@@ -109,7 +109,8 @@ def test_a_file_that_cannot_be_written_is_refused_first(command, tmp_path):
 @pytest.mark.long
 def test_a_gate_announces_its_runs_and_creates_the_folder_of_its_file(tmp_path):
     file = tmp_path / "gate.toml"
-    file.write_text('workloads = ["bank"]\nnemesis = ["none"]\nseeds = "1-2"\noptions = {time-limit = "5s"}')
+    options = 'options = {cluster = "sim", time-limit = "5s"}'
+    file.write_text(f'workloads = ["bank"]\nnemesis = ["none"]\nseeds = "1-2"\n{options}')
     done = quorumquake("gate", str(file), "--out", str(tmp_path), "--junit", str(tmp_path / "new" / "junit.xml"))
     assert done.returncode == ExitCode.VALID, done.stderr
     assert "has 2 runs with a time limit of 5" in done.stderr.splitlines()[0]
@@ -142,12 +143,12 @@ def test_a_run_is_counted_before_the_next_one_begins(monkeypatch):
         events.append(f"begin {trial.spec.out}")
         return VALID
 
-    monkeypatch.setattr(gate.RunTrial, "carry_out", carry_out)
+    monkeypatch.setattr(trial.RunTrial, "carry_out", carry_out)
     live = live_runs.LiveRuns(2)
     monkeypatch.setattr(live, "end", lambda name, _: events.append(f"end {name}"))
     specs = {name: spec_of("bank", {"cluster": "docker", "nemesis": (), "out": name}, {}) for name in "ab"}
     with ThreadPoolExecutor(1) as executor:
-        gate._run_round(specs, gate._GateRunner(executor), [], live)
+        gate_runner.run_round(specs, gate_runner.GateRunner(executor), [], live)
     assert events == ["begin a", "end a", "begin b", "end b"]
 
 

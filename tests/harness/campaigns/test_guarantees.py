@@ -14,7 +14,7 @@ from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.campaigns import guarantees as command
 from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.harness.config.docker_options import DockerOptions
-from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.registry import FAULTS
@@ -72,7 +72,7 @@ def test_a_cluster_of_others_is_not_changed(tmp_path):
     cluster = ("--cluster", "pd://127.0.0.1:1", "--client", "client-go")
     code, rows, _ = guarantees(tmp_path, "--only", "old-snapshots,replicas,placement", *cluster)
     assert code == ExitCode.UNKNOWN
-    assert {row["verdict"] for row in rows.values()} == {"not applicable"}
+    assert {row["verdict"] for row in rows.values()} == {"not tested"}
 
 
 @pytest.fixture
@@ -136,7 +136,7 @@ def test_a_kept_cluster_that_is_too_small_is_named_as_the_reason(planned, monkey
     monkeypatch.setattr(docker_cluster.DockerHost, "read_file", lambda *_: b"")
     rows, specs, messages = planned(only=("placement",), cluster="docker:small")
     reason = "Placement needs more than 3 stores; use `quorumquake cluster up` with --kv 4."
-    assert (rows["placement"]["verdict"], rows["placement"]["reason"], specs) == ("not applicable", reason, {})
+    assert (rows["placement"]["verdict"], rows["placement"]["reason"], specs) == ("not tested", reason, {})
     assert reason in messages
 
 
@@ -155,10 +155,23 @@ def ended(tmp_path, monkeypatch, capsys):
     return call
 
 
+def test_a_named_promise_that_cannot_run_is_no_pass(ended):
+    code, rows, printed, _ = ended("timestamps,placement")
+    assert (code, rows["placement"]["verdict"]) == (ExitCode.UNKNOWN, "not tested")
+    assert rows["timestamps"]["tested"] == "a simulated cluster"
+    assert "1 of 2 promises holds" in printed
+
+
+@pytest.mark.parametrize("option", [{"max-recovery": 5.0}, {"bug": "application:check-then-deduct"}])
+def test_an_option_for_a_promise_that_was_not_chosen_is_refused(tmp_path, option):
+    with pytest.raises(UsageError, match="no effect on the chosen promises"):
+        command.guarantees({"out": tmp_path, "only": ["timestamps"], **option})
+
+
 def test_a_promise_about_a_fault_is_not_tested_without_faults(ended):
     code, rows, printed, page = ended("transfers,acknowledged-writes,placement,timestamps")
     assert code == ExitCode.UNKNOWN
-    assert [row["verdict"] for row in rows.values()] == ["holds", "not tested", "not applicable", "holds"]
+    assert [row["verdict"] for row in rows.values()] == ["holds", "not tested", "not tested", "holds"]
     assert "--only" in rows["acknowledged-writes"]["reason"]
     assert "--only transfers,timestamps\n" in printed
     assert "holds, without faults: Timestamps grow." in printed

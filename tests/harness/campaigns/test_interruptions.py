@@ -25,7 +25,7 @@ GATE = """
 workloads = ["bank"]
 nemesis = ["none"]
 seeds = "1-500"
-options = {time-limit = "5s"}
+options = {cluster = "sim", time-limit = "5s"}
 """
 
 

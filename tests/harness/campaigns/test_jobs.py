@@ -44,7 +44,7 @@ LARGE = Capacity(tuple(range(16)), 100 * GB, is_local=False)
 )
 def test_a_wrong_use_of_the_option_is_one_sentence(tmp_path, monkeypatch, capsys, words, message):
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "gate.toml").write_text('workloads = ["bank"]')
+    (tmp_path / "gate.toml").write_text('workloads = ["bank"]\noptions = {cluster = "sim"}')
     assert guarded(lambda: invoke(words.split())) == ExitCode.USAGE
     (line,) = capsys.readouterr().err.splitlines()
     assert message in line

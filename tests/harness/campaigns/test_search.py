@@ -158,7 +158,7 @@ def test_after_ctrl_c_a_search_goes_on_as_an_unbroken_one_would(explore):
     code, continued = explore("--resume", "runs/explore/latest", "--runs", 60, "--junit", "junit.xml")
     assert (code, result(continued)) == (ExitCode.ANOMALY, result(whole))
     assert continued["folder"] == begun["folder"]
-    cases = ET.parse("junit.xml").getroot()
+    cases = ET.parse("junit.xml").findall("testcase")
     assert {case.get("name"): len(case) for case in cases} == {"lost-update": 1, "explore": 0}
     assert invoke(["report", begun["folder"]]) == ExitCode.VALID
     assert "lost-update" in Path(begun["folder"], "report.html").read_text()

@@ -138,7 +138,7 @@ def test_a_gate_is_unknown_without_what_it_requires(tmp_path, row, code):
         nemesis = ["none"]
         seeds = "1"
         require = ["{row}"]
-        options = {{ time-limit = "5s" }}
+        options = {{ cluster = "sim", time-limit = "5s" }}
     """)
     done = quorumquake("gate", "gate.toml", "--junit", "junit.xml", "--details", cwd=tmp_path)
     assert done.returncode == code

@@ -116,7 +116,7 @@ def test_refusals_come_before_the_run(site):
     site.deploy(pds=1, persistent=False)
     refused("stop", "has no persistent volume")
     refused("kill", "check --image", "--image", "localhost/none:1")
-    site.grant("--nemesis", "pause")
+    site.grant("pause")
     refused("partition", "needs the right to patch pods/ephemeralcontainers")
     site.grant()
     site.kubectl("label", "namespace", site.space, "pod-security.kubernetes.io/enforce=restricted")

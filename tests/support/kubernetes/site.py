@@ -44,9 +44,9 @@ class Site:
     def pods(self):
         return self.node.pods(self.space)
 
-    def grant(self, *options):
+    def grant(self, nemesis="all"):
         (self.folder / f"quorumquake-{self.space}.yaml").unlink(missing_ok=True)
-        assert not quorumquake("new", "k8s", self.space, *options, cwd=self.folder).returncode
+        assert not quorumquake("new", "k8s", self.space, "--nemesis", nemesis, cwd=self.folder).returncode
         self.kubectl("apply", "-f", self.folder / f"quorumquake-{self.space}.yaml")
         if "starter" not in self.kubectl("get", "rolebindings"):
             self.kubectl("create", "rolebinding", "starter", "--role", "quorumquake-starter", "--user", USER)

@@ -1,0 +1,43 @@
+"""The kinds of files that output options write. An option replaces only an empty file, or one of its own kind."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from quorumquake.harness.core.errors import UsageError
+
+_BEGINNING: Final = 1 << 20  # bytes; a page has its styles before its text
+
+
+class OutputKind(NamedTuple):
+    """A kind of file. Each such file has the pattern ``mark`` near its beginning, or else the ``suffix``."""
+
+    title: str
+    mark: bytes
+    suffix: str | None = None
+
+    def require_replaceable(self, file: Path, where: str = "") -> None:
+        """Raise a UsageError if writing this file would destroy something else. The message begins with ``where``."""
+        try:
+            if not file.exists() or (file.is_file() and self._is_empty_or_marked(file)):
+                return
+        except OSError as error:
+            raise UsageError(f"{where}cannot write {file}: {error.strerror}") from None
+        raise UsageError(f"{where}{file} exists and is not {self.title}: move it, or choose another name")
+
+    def _is_empty_or_marked(self, file: Path) -> bool:
+        with file.open("rb") as opened:
+            beginning = opened.read(_BEGINNING)
+        return not beginning or file.suffix == self.suffix or re.search(self.mark, beginning) is not None
+
+
+_OUR_PAGE: Final = rb'(?s)\A.{0,1000}<meta name="generator" content="quorumquake">'
+
+JUNIT: Final = OutputKind("a JUnit file of quorumquake", rb'\A<\?xml [^>]*>\s*<testsuite name="quorumquake"')
+SCENARIO: Final = OutputKind("a scenario", rb"(?m)^[ \t]*scenario[ \t]*=[ \t]*\d")
+PAGE: Final = OutputKind("a page of quorumquake", _OUR_PAGE)
+COMPARISON: Final = OutputKind("the page of a comparison", _OUR_PAGE + rb'.*<table class="stack sides"')
+SOAK_TALLY: Final = OutputKind("a tally of soak", rb'\A\s*\{\s*(\}|"[^"]+"\s*:\s*\{\s*")')
+BUG_TABLE: Final = OutputKind("a Markdown file", rb"(?m)^\| bug \| what is wrong \|", ".md")  # it keeps its text

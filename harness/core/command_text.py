@@ -1,0 +1,10 @@
+"""Commands that quorumquake prints for the user to copy."""
+
+from __future__ import annotations
+
+import shlex
+
+
+def command_text(*words: object) -> str:
+    """Return the command ``quorumquake`` with these arguments, each quoted for a shell."""
+    return shlex.join(["quorumquake", *map(str, words)])

@@ -1,0 +1,95 @@
+"""A gate passes only with all that its file names, and stores that verdict."""
+
+import json
+import xml.etree.ElementTree as ET
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from quorumquake.harness.campaigns import gate
+from quorumquake.harness.campaigns.trial import RunTrial
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.outcomes.trial import RunOutcome
+
+
+@pytest.fixture
+def verdict_of(tmp_path, monkeypatch):
+    """Return the exit code of a gate whose runs are all valid. By its clock, each repetition takes hours."""
+
+    def carry_out(trial):
+        measures = {"p50": 0.25} | ({"recovery": 2.0} if trial.spec.nemesis else {})
+        return RunOutcome(ExitCode.VALID, f"runs/bank/{trial.spec.seed}", "Valid", "", measures=measures)
+
+    class Clock:
+        now = 0
+
+        def monotonic(self):
+            self.now += 7200
+            return self.now
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(RunTrial, "carry_out", carry_out)
+    monkeypatch.setattr(gate, "processes", lambda **_: ThreadPoolExecutor(1))
+    monkeypatch.setattr(gate, "time", Clock())
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", "summary.md")
+
+    def run(lines, nemesis='["none"]'):
+        Path("gate.toml").write_text(f'workloads = ["bank"]\nnemesis = {nemesis}\n{lines}\n[options]\ncluster = "sim"')
+        return gate.run_gate(Path("gate.toml"), {}, Path("junit.xml"))
+
+    return run
+
+
+def skipped():
+    return [case.get("name") for case in ET.parse("junit.xml").iterfind("testcase[skipped]")]
+
+
+def stored():
+    (file,) = Path("runs/gates").iterdir()
+    return json.loads(file.read_text())
+
+
+def test_without_a_budget_all_seeds_run(verdict_of):
+    assert verdict_of('seeds = "1-4"') == ExitCode.VALID
+    assert (len(ET.parse("junit.xml").findall("testcase")), skipped()) == (4, [])
+
+
+@pytest.mark.parametrize(("seeds", "code"), [('seeds = "1-3"', ExitCode.UNKNOWN), ("", ExitCode.VALID)])
+def test_dropped_seeds_are_listed_and_count_if_they_were_named(verdict_of, capsys, seeds, code):
+    assert verdict_of(f'budget = "1s"\n{seeds}') == code == stored()["code"]
+    assert skipped() == ["bank, none, seed 2", "bank, none, seed 3"]
+    for text in (capsys.readouterr().out, Path("summary.md").read_text()):
+        assert "1 run: 1 valid; the budget dropped 2 more" in text
+        assert "seeds 2 and 3" in " ".join(text.split())
+
+
+@pytest.mark.parametrize(
+    ("limit", "nemesis", "code"),
+    [
+        ("p99 < 1s", '["none"]', ExitCode.UNKNOWN),
+        ("recovery < 9s", '["none"]', ExitCode.UNKNOWN),
+        ("recovery < 9s", '["none", "kill"]', ExitCode.VALID),
+    ],
+)
+def test_a_limit_needs_its_figure(verdict_of, limit, nemesis, code):
+    assert verdict_of(f'seeds = "1"\nlimits = ["{limit}"]', nemesis) == code
+
+
+def test_a_red_gate_stores_its_result_and_shows_its_limits_in_ci(verdict_of, capsys):
+    assert verdict_of('seeds = "1"\nlimits = ["p50 < 100ms"]') == ExitCode.ANOMALY == stored()["code"]
+    assert [(each["verdict"], each["folder"]) for each in stored()["entries"]] == [("broken limit", "bank/1")]
+    assert "quorumquake report runs\n" in capsys.readouterr().out
+    summary = Path("summary.md").read_text()
+    assert "100ms | at worst 0.25 s |" in summary
+    assert "on a simulated cluster" in summary
+
+
+def test_faults_and_a_seed_among_the_options_count(tmp_path):
+    file = tmp_path / "gate.toml"
+    file.write_text('workloads = ["bank"]\noptions = {nemesis = ["kill", "pause"], seed = 7}')
+    assert (gate.read_gate(file).nemesis, gate.read_gate(file).seeds) == (("kill,pause",), "7")
+    file.write_text('workloads = ["bank"]\nseeds = "1"\noptions = {seed = 7}')
+    with pytest.raises(UsageError, match="seeds replaces seed"):
+        gate.read_gate(file)
