@@ -199,7 +199,7 @@ class Plain:
             self.foreign |= op.f is None or op.type != INFO
             self.complete(op)
         block.type[block.process < 0] = INFO_CODE
-        for op in ops:
+        for op in () if self.is_literal else ops:
             complete_reads(op.f, op.type, op.value)
         self.screen([op for op in ops if op.process != NEMESIS] if nemesis else ops, asked)
         return block
@@ -293,7 +293,8 @@ class Plain:
         """Parse the text of one record into the operation at position ``index``."""
         op = self.entry(self.syntax.record(text))
         self.complete(op)
-        complete_reads(op.f, op.type, op.value)
+        if not self.is_literal:
+            complete_reads(op.f, op.type, op.value)
         ext = op.ext if op.index in (UNSET, index) else {**(op.ext or {}), "index": op.index}
         return Op(index, max(op.time, 0), op.process, op.type, op.f, op.value, op.error, op.node, ext)
 

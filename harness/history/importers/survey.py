@@ -122,7 +122,8 @@ class FirstPass:
             raise ValueError("it has no f: name its field with --columns operation=NAME")  # noqa: TRY004 (as above)
         process = self._process(record, layout, f, entry_type)
         word = None if self.is_literal or process == NEMESIS else self.given.operation(f)
-        complete_reads(word or f, entry_type, value)
+        if not self.is_literal:
+            complete_reads(word or f, entry_type, value)
         has_steps = word != SKIP and not self.is_literal and value and is_transaction(value) and len(value[0]) == 3
         if has_steps:  # Elle does not look at f
             f = word if word and f in words.UNCHECKED else f

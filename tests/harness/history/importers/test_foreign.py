@@ -380,3 +380,8 @@ def test_a_read_that_is_invoked_without_nil_is_one_with_nil(tmp_path, process, r
         f"{{{process} 1, :type :fail, :f :txn, :value [[:r 7]]}}\n"
     )
     assert qq.judge_file(file)[0].valid is valid
+
+
+def test_a_history_that_is_loaded_as_it_is_keeps_a_read_without_nil():
+    history = load("{:process 0, :type :invoke, :f :txn, :value [[:r 7]]}")
+    assert [op.value for op in history.ops()] == [[["r", 7]]]
