@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import link_label
 from quorumquake.harness.core.release_bugs import KnownBug
@@ -23,6 +24,7 @@ from quorumquake.harness.outcomes.comparison import (
     THROUGHPUT,
     TOO_FEW,
     WORSE,
+    WRITES_DOWN,
     Comparison,
     Difference,
     Side,
@@ -234,7 +236,8 @@ def _value(measure: str, value: float) -> str:
     value = rounded(value)
     if measure == THROUGHPUT:
         return f"{value:,.0f}/s" if value >= 100 else f"{value:.3g}/s"
-    return duration(round(value * SECOND))
+    is_floor = measure == WRITES_DOWN and value * SECOND <= NOTABLE_NS
+    return f"{'<= ' if is_floor else ''}{duration(round(value * SECOND))}"
 
 
 def _interval(change: Change) -> str:

@@ -31,12 +31,12 @@ from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.outcomes.comparison import WRITES_DOWN
 
 Frame = Any  # a ``pandas.DataFrame``, whose types pyright cannot follow
 Series = Any  # a ``pandas.Series``
 
 BACKUP_LAG: Final = "backup-lag"
-WRITES_DOWN: Final = "write-outage"
 _QUANTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99}
 _STEPS: Final = 300  # points of a curve of balances
 _ACCOUNTS: Final = 24  # accounts that are drawn

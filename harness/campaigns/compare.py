@@ -6,9 +6,11 @@ import glob
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
+from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.checkers.run.upgrade_steps import UpgradeStep
+from quorumquake.harness.campaigns.compare_conditions import other_options, other_scenarios, other_settings
 from quorumquake.harness.campaigns.compare_lockstep import read_lockstep
 from quorumquake.harness.campaigns.drill.compare import compare_drills
 from quorumquake.harness.campaigns.drill.folder import is_drill
@@ -16,12 +18,13 @@ from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
-from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.release_bugs import Build, only_in
 from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
 from quorumquake.harness.outcomes.comparison import AFTER, ComparedRun, Comparison, Side, UpgradeRuns, compare_sides
@@ -29,23 +32,17 @@ from quorumquake.harness.outcomes.drill import DRILL_RESULT
 from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.outcomes.upgrade_costs import costs_of
 from quorumquake.harness.run.stored import check_of, judge_run
-from quorumquake.nemesis.registry import expand
+from quorumquake.nemesis.registry import ALL, FAULTS, expand, names_of
 from quorumquake.reports.advisory import title_of
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
 from quorumquake.reports.console import as_json, show
 from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
 from quorumquake.reports.run_facts import merged_facts, run_facts
-from quorumquake.reports.statistics import measure, overview, recoveries
+from quorumquake.reports.statistics import measure, measure_writes, overview, recoveries
 from quorumquake.reports.upgrade import steps_in
 from quorumquake.workloads.parts.registry import harmless_options, workload_class
 
-# Options that may differ: they name the release, or do not change what a run does.
-FREE: Final = frozenset(
-    {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to", *ACCESS}
-    | {"debug-info", *KEPT_DATA}
-)
 Known = Sequence[KnownAnomaly] | None  # what is accepted; None: what each run accepted
-TESTS: Final = frozenset({"nemesis", "workload-opt"})  # options that make another test of a workload
 
 
 def compare(
@@ -81,7 +78,7 @@ def compare(
         _read_side(path, side, own, test_of, known)
         for path, side, own in zip((path_a, path_b), folders, specs, strict=True)
     )
-    notes = _other_options(specs[0], specs[1])
+    notes = [*other_scenarios(*specs), *other_options(*specs), *other_settings(*folders)]
     if drills := [str(each) for path in (path_a, path_b) for each in _drills_at(path)[-1:]]:
         notes.append(f"This leaves out drills, which `compare` takes by their own folders: {listed(drills)}.")
     if crowded := [run for run in (*a.runs, *b.runs) if run.crowding]:
@@ -90,7 +87,10 @@ def compare(
         notes.insert(0, _upgrade_note(specs[0], specs[1]))
     upgrade = _read_upgrade(path_upgrade, specs, known) if path_upgrade else None
     lockstep, on_searches = read_lockstep(_paths_at(path_b), specs[0], specs[1], known)
-    comparison = compare_sides(a, b, notes + on_searches, is_cost=only_b_upgrades, upgrade=upgrade, lockstep=lockstep)
+    optional = _drawn_recoveries([*specs[0], *specs[1]])
+    comparison = compare_sides(
+        a, b, notes + on_searches, is_cost=only_b_upgrades, upgrade=upgrade, lockstep=lockstep, optional=optional
+    )
     if not comparison.differences and not crowded:
         raise UsageError(f"{path_a} and {path_b} have no number in common: on one side no run of a test has ended")
     _add_known_bugs(comparison, *map(_builds_in, folders))
@@ -108,6 +108,14 @@ def _read_side(
         for folder, spec in zip(folders, specs, strict=True)
     ]
     return Side(path, merged_facts(map(run_facts, folders)), runs)
+
+
+def _drawn_recoveries(specs: Sequence[RunSpec]) -> list[str]:
+    """Return the measures of faults that only ``all`` or ``deep`` asked for. Few seeds may have drawn them."""
+    if not all(spec.faults is None and ALL in (spec.named or ()) for spec in specs):
+        return []
+    named = {name for spec in specs for name in spec.named or ()}
+    return [f"{AFTER}{kind}" for kind in FAULTS if named.isdisjoint(names_of([kind]))]
 
 
 def _add_known_bugs(comparison: Comparison, old: Sequence[Build], new: Sequence[Build]) -> None:
@@ -205,30 +213,6 @@ def _upgrade_note(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> str:
     return f"{words[0]}, and {words[1]}.{advice}"
 
 
-def _other_options(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> list[str]:
-    """Return a sentence for each option that differs between two sets of runs.
-
-    Skip options that are expected to differ, such as the version, the images, the seed and the faults.
-    """
-    notes: list[str] = []
-    of_a, of_b = (sorted({spec.library.title if spec.library else spec.client for spec in side}) for side in (a, b))
-    has_drivers = any(spec.library for spec in (*a, *b))
-    if has_drivers and of_a != of_b:
-        notes.append(f"The runs differ in their client library: A has {listed(of_a)}, and B has {listed(of_b)}.")
-    for table, of in ((RUN, lambda spec: spec), (SERVERS, lambda spec: spec.docker)):
-        for name, option in table.items():
-            if name in FREE | TESTS or (has_drivers and name in CLIENT):
-                continue
-            values = [
-                listed(sorted({" ".join(option.words(getattr(of(spec), option.field, None))) for spec in side}))
-                for side in (a, b)
-            ]
-            if values[0] != values[1]:
-                before, after = (value or f"no --{name}" for value in values)
-                notes.append(f"The runs differ in an option: A has {before}, and B has {after}.")
-    return notes
-
-
 def _read_results(folder: RunFolder, known: Known) -> Results:
     """Read the results of a run. If it has an anomaly and ``known`` lists accepted anomalies, check it again."""
     results = read_results(folder)
@@ -249,6 +233,7 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
         history = history_of(check_of(spec), folder)
         seen = overview(history, spec.concurrency)
         measures = measure(history, seen) | {f"{AFTER}{kind}": took for kind, took in recoveries(seen).items()}
+        measures |= {name: max(took, NOTABLE_NS / SECOND) for name, took in measure_writes(results).items()}
     return ComparedRun(
         folder=str(folder.path),
         test=test,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 import msgspec
@@ -33,12 +33,14 @@ SAME: Final = "no difference"
 TOO_FEW: Final = "too few seeds"
 AFTER: Final = "recovery after "  # precedes the kind of fault in the name of a measure
 THROUGHPUT: Final = "throughput"
+WRITES_DOWN: Final = "write-outage"
 _LABELS: Final = {  # of the measures, in this order; the recoveries follow
     "p50": "latency p50",
     "p95": "latency p95",
     "p99": "latency p99",
     THROUGHPUT: THROUGHPUT,
     "unavailable": "time without success",
+    WRITES_DOWN: "outage of writes",
 }
 
 
@@ -48,7 +50,8 @@ class ComparedRun(msgspec.Struct):
     Attributes:
         test: the workload and the faults.
         verdict: ``valid``, ``anomaly``, ``unknown`` or ``failed``.
-        measures: as of ``reports.statistics.measure``, with the recovery after each kind of fault.
+        measures: as of ``reports.statistics.measure``, with the recovery after each kind of fault, and the longest
+            outage of writes. That is at least the time from which an outage counts, because 0 has no ratio.
         known: the bugs that explain further anomalies, see ``--known``.
         peaks: the most that any store used, as in ``Leaks``. These decide no verdict.
         leaks: the leaks among ``reported``; earlier releases have only these.
@@ -180,22 +183,31 @@ def compare_sides(
     is_cost: bool = False,
     upgrade: UpgradeRuns | None = None,
     lockstep: LockstepSearches | None = None,
+    optional: Collection[str] = (),
 ) -> Comparison:
     """Compare the measures and anomalies of two sides that did the same tests, and decide whether B is worse.
 
     Equal releases seem to differ with probability ``ERROR``.
 
     ``upgrade`` adds the findings of runs with a rolling upgrade, and ``lockstep`` those of single requests. ``notes``
-    and ``is_cost`` are passed on to the result, and do not affect the verdict.
+    and ``is_cost`` are passed on to the result, and do not affect the verdict. Each measure of either side must be
+    judged, except the ``optional`` ones, which get a note.
     """
-    common = _common_measures(a, b)
+    measures = _measures(a, b)
+    common = [name for name in measures if _by_seed(a, b, name)]
     names = sorted({name for side in (a, b) for run in side.runs for name in run.anomalies})
     error = ERROR / max(len(common) + len(names), 1)
     differences = [_difference(name, _by_seed(a, b, name), error) for name in common]
     anomalies = [_anomaly(name, _seeds_with(name, a), _seeds_with(name, b), error) for name in names]
     worse = [f"{'more often' if each.a else 'a new anomaly,'} {each.name}" for each in anomalies if each.state == WORSE]
     worse += [f"{each.label} ({each.percent})" for each in differences if each.state == WORSE]
-    undecided = _undecided(b, differences, max(SEEDS, seeds_needed(error)))
+    needed = max(SEEDS, seeds_needed(error))
+    undecided = _without_verdict(b) + _unjudged(
+        a, b, [it for it in measures if it not in optional], differences, needed
+    )
+    judged = {each.measure for each in differences if each.state != TOO_FEW}
+    if rare := [name.removeprefix(AFTER) for name in measures if name in optional and name not in judged]:
+        notes = [*notes, f"Too few seeds drew these faults to judge the recovery after them: {listed(rare)}."]
     if upgrade:
         found = sorted({name for run in upgrade.runs for name in run.anomalies})
         worse += [f"{name} during the upgrade" for name in found]
@@ -221,10 +233,9 @@ def compare_sides(
     )
 
 
-def _common_measures(a: Side, b: Side) -> list[str]:
-    """Return the measures that runs of the same test have on both sides."""
-    seen_a, seen_b = ({(run.test, name) for run in side.runs for name in run.measures} for side in (a, b))
-    names = {name for _, name in seen_a & seen_b}
+def _measures(a: Side, b: Side) -> list[str]:
+    """Return the measures that any run has, in the order of the table."""
+    names = {name for side in (a, b) for run in side.runs for name in run.measures}
     return [*(name for name in _LABELS if name in names), *sorted(name for name in names if name.startswith(AFTER))]
 
 
@@ -275,13 +286,28 @@ def _anomaly(name: str, a: tuple[int, int], b: tuple[int, int], error: float) ->
     return AnomalyCount(name, a[0], b[0], state)
 
 
-def _undecided(b: Side, differences: Sequence[Difference], needed: int) -> list[str]:
+def _without_verdict(b: Side) -> list[str]:
     reasons: list[str] = []
     if unknown := [run for run in b.runs if run.verdict == "unknown"]:
         reasons.append(f"{count(len(unknown), 'run')} of B ended without a verdict.")
     ended = {run.test for run in b.runs if run.verdict != "failed"}
     if missing := sorted({run.test for run in b.runs} - ended):
         reasons.append(f"No run of B has ended for this test: {missing[0]}.")
-    if all(each.state == TOO_FEW for each in differences):
-        reasons.append(f"There are too few seeds to measure a change: use at least {needed} for each release.")
+    return reasons
+
+
+def _unjudged(a: Side, b: Side, measures: Sequence[str], differences: Sequence[Difference], needed: int) -> list[str]:
+    """Say which of these measures only one side has for some test, and which have too few seeds."""
+    reasons: list[str] = []
+    of_a, of_b = ({(name, run.test) for run in side.runs for name in run.measures} for side in (a, b))
+    for side, only in (("A", of_a - of_b), ("B", of_b - of_a)):
+        if found := [(name, test) for name in measures for own, test in sorted(only) if own == name]:
+            labels = listed(list(dict.fromkeys(_LABELS.get(name, name) for name, _ in found)))
+            reasons.append(f"Only {side} has measured {labels}, as in the test {found[0][1]!r}.")
+    judged = {each.measure for each in differences if each.state != TOO_FEW}
+    shared = {name for name, _ in of_a & of_b}
+    few = [_LABELS.get(name, name) for name in measures if name in shared and name not in judged]
+    if few or not judged:
+        advice = f" in {listed(few)}: add seeds" if judged else f": use at least {needed} for each release"
+        reasons.append(f"There are too few seeds to measure a change{advice}.")
     return reasons

@@ -101,6 +101,29 @@ def test_a_slower_release_is_worse_and_a_faster_one_is_not(compare, sets, tmp_pa
     assert states["p50"] == "better"
 
 
+def test_a_longer_outage_of_writes_is_worse(compare, sets, tmp_path):
+    for file in shutil.copytree(sets / "same", tmp_path / "down", symlinks=True).glob("bank/2*/results.json"):
+        results = json.loads(file.read_text())
+        [stats] = (each for each in results["verdicts"] if each["checker"] == "stats")
+        stats["details"]["write_outage"] = {"begin_ns": 0, "end_ns": 17 * SECOND, "key": None}
+        file.write_text(json.dumps(results))
+    code, text, _ = compare(sets / "old", tmp_path / "down")
+    assert code == ExitCode.ANOMALY
+    assert re.search(r"outage of writes +<= 1 s +17 s +17 x .* worse\n", text), text
+
+
+def test_other_scenarios_and_settings_are_named(compare, sets, tmp_path):
+    for name, at_s, tick in (("old", 5, "1s"), ("same", 36, "2s")):
+        for file in shutil.copytree(sets / name, tmp_path / name, symlinks=True).glob("bank/2*/spec.json"):
+            spec = json.loads(file.read_text())
+            spec["faults"] = [{"id": 1, "kind": "kill", "start": at_s * SECOND, "duration": SECOND, "plan": {}}]
+            spec["description"]["settings"] = {"tikv": ["shared = 1", f"tick = {tick}"]}
+            file.write_text(json.dumps(spec))
+    scenarios, settings = json.loads(compare(tmp_path / "old", tmp_path / "same", "--format", "json")[1])["notes"]
+    assert "only A has kill at 5 s for 1 s; only B has kill at 36 s for 1 s" in scenarios
+    assert "only A has tikv: tick = 1s; only B has tikv: tick = 2s" in settings
+
+
 def test_times_from_a_crowded_machine_prove_no_regression(compare, sets, tmp_path):
     for file in shutil.copytree(sets / "slow", tmp_path / "slow", symlinks=True).glob("bank/2*/results.json"):
         file.write_text(json.dumps(json.loads(file.read_text()) | {"crowding": "others took the cores"}))

@@ -110,6 +110,21 @@ def test_a_test_without_a_verdict_leaves_the_comparison_undecided(verdict, test)
     random = np.random.default_rng(1)
     old, new = side(random, 9), side(random, 9)
     for run in new.runs if verdict == "failed" else new.runs[:1]:
-        run.verdict = verdict if run.test == test else run.verdict
+        if run.test == test:
+            run.verdict, run.measures = verdict, {} if verdict == "failed" else run.measures
     assert compare_sides(old, new).code == ExitCode.UNKNOWN
-    assert compare_sides(new, old).code == ExitCode.VALID
+    assert compare_sides(new, old).code == (ExitCode.UNKNOWN if verdict == "failed" else ExitCode.VALID)
+
+
+@pytest.mark.parametrize(("in_a", "in_b", "words"), [(9, 0, "Only A"), (0, 9, "Only B"), (2, 2, "too few seeds")])
+def test_each_number_must_be_judged_unless_its_fault_was_only_drawn(in_a, in_b, words):
+    random = np.random.default_rng(1)
+    sides = [side(random, 9, tests=("bank",)) for _ in range(2)]
+    for each, seeds in zip(sides, (in_a, in_b), strict=True):
+        for run in each.runs[:seeds]:
+            run.measures["recovery after kill"] = 1.0
+    comparison = compare_sides(*sides)
+    [reason] = comparison.undecided
+    assert (comparison.code, words in reason, "recovery after kill" in reason) == (ExitCode.UNKNOWN, True, True)
+    drawn = compare_sides(*sides, optional=["recovery after kill"])
+    assert (drawn.code, "kill" in drawn.notes[0]) == (ExitCode.VALID, True)

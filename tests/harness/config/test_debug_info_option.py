@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorumquake.harness.campaigns import compare
+from quorumquake.harness.campaigns.compare_conditions import other_options
 from quorumquake.harness.campaigns.real_shrink.variants import options_in_docker
 from quorumquake.harness.config.given_options import docker_options, read_file
 from quorumquake.harness.core.errors import ExitCode
@@ -23,7 +23,7 @@ def test_repeats_inherit_it_and_runs_do_not_differ_by_it():
     assert options_in_docker(forced, None, {})["debug-info"] == "drop"
     assert forced.command_line() == usual.command_line()
     assert "debug-info" not in scenario_text(scenario_of(forced, Schedule(())))
-    assert compare._other_options([usual], [forced]) == []
+    assert other_options([usual], [forced]) == []
 
 
 def test_a_file_can_give_it(tmp_path):

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorumquake.cluster.tikv.clients import library
-from quorumquake.harness.campaigns.compare import _other_options
+from quorumquake.harness.campaigns.compare_conditions import other_options
 from quorumquake.harness.campaigns.gate import _runs, read_gate
 from quorumquake.harness.campaigns.rounds.deep_run import round_spec
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
@@ -131,7 +131,7 @@ def test_a_search_draws_only_rounds_that_the_driver_can_run():
 def test_a_stored_run_has_the_facts_of_its_library_and_compare_names_them(tmp_path):
     a, b = (read_spec(stored(tmp_path / name, planned(driver=name))) for name in ("old", "new"))
     assert a.library == LibraryFacts("old", "1", "", PLAIN, has_relay=False)
-    assert _other_options([a], [b]) == ["The runs differ in their client library: A has old 1, and B has new 1."]
+    assert other_options([a], [b]) == ["The runs differ in their client library: A has old 1, and B has new 1."]
 
 
 @pytest.mark.parametrize("key", ["driver", "client-source", "client_source"])

@@ -1,0 +1,102 @@
+"""Says how the conditions of two sets of runs differ: their scenarios, their options, their servers' settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from quorumquake.harness.check.stored_run import read_description
+from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.public_options import public_value
+from quorumquake.harness.core.credentials import without_secrets
+from quorumquake.harness.core.text import duration, listed, printable
+from quorumquake.harness.history.run_folder import RunFolder
+
+# Options that may differ: they name the release, or do not change what a run does.
+FREE: Final = frozenset(
+    {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to", *ACCESS}
+    | {"debug-info", *KEPT_DATA}
+)
+TESTS: Final = frozenset({"nemesis", "workload-opt"})  # options that make another test of a workload
+_SHOWN: Final = 3  # differences of each side
+_LENGTH: Final = 120  # characters of each
+
+
+class _Described(msgspec.Struct):
+    """The settings in the description of a cluster in Docker, as lines of TOML: by role, and of single servers."""
+
+    settings: dict[str, list[str]] = {}
+    own_settings: list[str] = []
+
+
+def other_scenarios(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> list[str]:
+    """Return a sentence if the written faults differ, and one if the written operations do."""
+    notes = _only_in(
+        "their scenarios", *({fault for spec in side for fault in _written_faults(spec)} for side in (a, b))
+    )
+    of_a, of_b = ({msgspec.json.encode(spec.operations) for spec in side} for side in (a, b))
+    return notes + (["The runs differ in the operations of their scenarios."] if of_a != of_b else [])
+
+
+def _written_faults(spec: RunSpec) -> Iterator[str]:
+    if spec.faults is None:
+        yield "faults that were drawn from the seed"
+    for fault in spec.faults or ():
+        lasting = f" for {duration(fault.duration)}" if fault.duration else ""
+        plan = ", ".join(f"{name} {value}" for name, value in sorted(fault.plan.items()))
+        yield f"{fault.kind} at {duration(fault.start)}{lasting}{f' ({plan})' if plan else ''}"
+
+
+def other_settings(a: Sequence[RunFolder], b: Sequence[RunFolder]) -> list[str]:
+    """Return a sentence if the servers had other settings. A file may have changed although its name has not."""
+    of_a, of_b = ({line for folder in side for line in _settings(folder)} for side in (a, b))
+    return _only_in("the settings of their servers", of_a, of_b) if of_a and of_b else []
+
+
+def _settings(folder: RunFolder) -> list[str]:
+    try:
+        found = msgspec.convert(read_description(folder), _Described)
+    except msgspec.ValidationError:
+        return []
+    of_roles = [f"{role}: {line}" for role, lines in found.settings.items() for line in lines]
+    return without_secrets([*of_roles, *found.own_settings])
+
+
+def _only_in(what: str, of_a: set[str], of_b: set[str]) -> list[str]:
+    parts = []
+    for side, only in (("A", sorted(of_a - of_b)), ("B", sorted(of_b - of_a))):
+        more = [f"{len(only) - _SHOWN} more"] if only[_SHOWN:] else []
+        if only:
+            parts.append(f"only {side} has {listed([*(printable(each, _LENGTH) for each in only[:_SHOWN]), *more])}")
+    return [f"The runs differ in {what}: {'; '.join(parts)}."] if parts else []
+
+
+def other_options(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> list[str]:
+    """Return a sentence for each option that differs between two sets of runs.
+
+    Skip options that are expected to differ, such as the version, the images, the seed and the faults.
+    """
+    notes: list[str] = []
+    of_a, of_b = (sorted({spec.library.title if spec.library else spec.client for spec in side}) for side in (a, b))
+    has_drivers = any(spec.library for spec in (*a, *b))
+    if has_drivers and of_a != of_b:
+        notes.append(f"The runs differ in their client library: A has {listed(of_a)}, and B has {listed(of_b)}.")
+    for table, of in ((RUN, lambda spec: spec), (SERVERS, lambda spec: spec.docker)):
+        for name, option in table.items():
+            if name in FREE | TESTS or (has_drivers and name in CLIENT):
+                continue
+            values = [
+                listed(sorted({" ".join(option.words(getattr(of(spec), option.field, None))) for spec in side}))
+                for side in (a, b)
+            ]
+            if values[0] != values[1]:
+                before, after = (value or f"no --{name}" for value in values)
+                notes.append(f"The runs differ in an option: A has {before}, and B has {after}.")
+    files_a, files_b = ({text for spec in side for text in _file_contents(spec)} for side in (a, b))
+    return notes + (["The runs differ in the content of a file for their workload."] if files_a != files_b else [])
+
+
+def _file_contents(spec: RunSpec) -> list[str]:
+    return [value for value in public_value("workload-opt", spec.workload_options).values() if "\n" in str(value)]
