@@ -19,7 +19,7 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.other_systems.sql_checks import LevelChecks, has_tikv_transactions, tests_the_level
 from quorumquake.harness.tested_system import SystemUnderTest
-from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_of
+from quorumquake.workloads.parts.registry import is_built_in, judges_only_timestamps, traits_of
 
 
 class SqlDatabase(SystemUnderTest):
@@ -69,7 +69,8 @@ class SqlDatabase(SystemUnderTest):
 def _choose_session(options: RunOptions, workload: Workload) -> Session:
     """Query the SQL database for its product and default isolation level; return how the clients must use it.
 
-    If the level permits lost updates, transactions compensate with locks, unless ``--locks`` asks for another mode.
+    If the level permits lost updates, our own workloads compensate with locks, unless ``--locks`` asks for another
+    mode. A user's workload gets only the locks that it asks for, because others could hide its race.
 
     Raises:
         EnvironmentFailure: the database does not answer.
@@ -89,7 +90,9 @@ def _choose_session(options: RunOptions, workload: Workload) -> Session:
                 raise UsageError(
                     f"--{option.name} needs TiKV, or TiDB at {REPEATABLE_READ}; this is {server} at {claim.level}"
                 )
-    may_lock = options.locks == "pessimistic" if options.locks else traits_of(workload).has_transactions
+    traits = traits_of(workload)
+    locks_by_default = traits.has_transactions and (is_built_in(workload) or traits.usual_locks == "pessimistic")
+    may_lock = options.locks == "pessimistic" if options.locks else locks_by_default
     return Session(
         options.cluster, server, claim.level, compensates=claim.needs_locks and may_lock, reader=options.reader
     )

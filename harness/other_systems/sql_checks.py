@@ -93,7 +93,7 @@ class LevelChecks:
         return [f"{permits}: an anomaly here shows a mistake of the application, not a defect of the database"]
 
     def _unasked_locks(self, workload: Workload) -> list[str]:
-        """Return a list with one caveat if the harness added FOR UPDATE to a user's workload; else an empty list.
+        """Return a list with one caveat if a release before 0.7.0 added FOR UPDATE to a user's workload.
 
         These locks may hide the race that the workload tests. A workload that usually locks gets no caveat.
         """

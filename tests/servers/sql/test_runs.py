@@ -114,17 +114,17 @@ def test_a_bank_without_locks_loses_money_and_the_application_gets_the_blame(sql
 
 
 @pytest.mark.parametrize(
-    ("workload", "options", "says"),
+    ("workload", "stored", "says"),
     [
-        (f"{__name__}:Own", {}, True),
+        (f"{__name__}:Own", {"locks": "pessimistic", "added_locks": True}, True),
         (f"{__name__}:Own", {"locks": "pessimistic"}, False),
-        (f"{__name__}:Own", {"isolation": "serializable"}, False),
+        (f"{__name__}:Own", {}, False),
         ("set", {}, False),
     ],
 )
-def test_the_headline_names_locks_that_a_users_workload_did_not_ask_for(postgresql, workload, options, says):
-    planned = plan_run(make_spec(workload, cluster=postgresql.url, **options))
-    replayed = plan_run(dataclasses.replace(planned.spec, operations=()))
+def test_the_headline_names_locks_that_an_older_run_added_to_a_users_workload(postgresql, workload, stored, says):
+    planned = plan_run(make_spec(workload, cluster=postgresql.url))
+    replayed = plan_run(dataclasses.replace(planned.spec, operations=(), **stored))
     steps = [("invoke", "add", 1), ("ok", "add", 1), ("invoke", "read", None), ("ok", "read", [1])]
     history = History.from_ops([Op(at, at, 0, *step) for at, step in enumerate(steps)], planned.workload.encoder())
     line = headline(judge(history, replayed.spec))
