@@ -7,8 +7,10 @@ from typing import Final
 
 from quorumquake.cluster.tikv.releases import CALLS_SINCE, Release, has_call, is_older, release_name
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.steps import EDGES, ORDERS, SUBSCRIBE
 
+_SHARED_LOCK: Final = "shared-lock"
 _ONLY_OURS: Final = (*ORDERS, *EDGES, SUBSCRIBE, "repeat", "open-scan", "open-reverse-scan")
 
 
@@ -18,7 +20,8 @@ def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[
     Args:
         versions: the versions that the stores report.
         own_cluster: whether the harness has created the cluster. Other clusters get no step that could harm them.
-        vouched: the kinds that the user says the stores have. That counts only where a version leaves it open.
+        vouched: the kinds that the user names in ``--with``. That counts where a version leaves it open whether the
+            stores have a kind, and for shared locks on another cluster.
 
     Raises:
         UsageError: a store is too old for a vouched kind.
@@ -27,6 +30,10 @@ def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[
     if not own_cluster:
         reasons |= dict.fromkeys(_ONLY_OURS, "the cluster is not ours")
         reasons["read-committed-follower"] = "the cluster is not ours, and tikv#20000 could harm it"
+        # No release has the fix, and the cluster's own garbage collection can meet the locks that a program leaves.
+        if _SHARED_LOCK not in vouched and not any(is_older(each, CALLS_SINCE[_SHARED_LOCK]) for each in versions):
+            panic = shipped_findings()["shared-lock-panic"].link
+            reasons[_SHARED_LOCK] = f"the cluster is not ours, and a store could panic ({panic}); --with adds it"
     return reasons
 
 

@@ -59,8 +59,14 @@ def test_the_user_can_vouch_for_a_nightly_but_not_for_an_old_release():
 
 def test_a_cluster_of_others_is_not_changed_or_read_beyond_our_prefix():
     risky = {"repeat", "split", "merge", "change-leader", "open-scan", "open-reverse-scan", "read-committed-follower"}
-    assert left_out(["9.0.0"], own_cluster=False).keys() == {*risky, *EDGES, "subscribe"}
+    assert left_out(["9.0.0"], own_cluster=False).keys() == {*risky, *EDGES, "subscribe", "shared-lock"}
     assert left_out(["9.0.0"], own_cluster=True) == {}
+
+
+@pytest.mark.parametrize("version", ["8.5.6", "8.5.8", "9.0.0-beta.2", ""])
+def test_a_cluster_of_others_gets_shared_locks_only_on_request(version):
+    assert "could panic" in left_out([version], own_cluster=False)["shared-lock"]
+    assert "shared-lock" not in left_out([version], own_cluster=False, vouched=["shared-lock"])
 
 
 @pytest.mark.long
