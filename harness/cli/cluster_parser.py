@@ -92,5 +92,5 @@ def down(**options: Any) -> ExitCode:
 @cluster.command()
 @click.option("--all", "everything", is_flag=True, help="Also remove clusters that `up` has started.")
 def clean(**options: Any) -> ExitCode:
-    """Remove what crashed runs left behind, and unused images that we made."""
+    """Remove what crashed runs left behind, and our unused images."""
     return load("cli.cluster_commands").clean(**options)

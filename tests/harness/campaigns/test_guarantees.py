@@ -189,7 +189,7 @@ def test_a_promise_about_a_fault_is_not_tested_without_faults(ended):
         ("recovery", {"faults": {"split": 2}}, "not tested", ExitCode.UNKNOWN),
         ("two-phase-payments", {"faults": {"kill": 1}, "info_errors": {"timeout": 4}}, "not tested", ExitCode.UNKNOWN),
         ("two-phase-payments", {"info_errors": {"coordinator-crashed": 4}}, "holds", ExitCode.VALID),
-        ("transfers,placement", {}, "holds", ExitCode.VALID),
+        ("transfers,placement", {}, "holds", ExitCode.UNKNOWN),
     ],
 )
 def test_only_its_own_faults_test_a_promise(ended, name, seen, verdict, code):
