@@ -67,7 +67,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     for each in chosen.values():
         specs[each.name] = list(_specs(each, common, typed.get("max-recovery")))
         rows[each.name].tested = cluster_words(specs[each.name])
-        if reason := _why_unsupported(specs[each.name]):
+        if reason := _why_unsupported(specs[each.name]) or _why_too_risky(each, typed):
             specs[each.name] = []
             rows[each.name].verdict = NOT_TESTED if each.name in named else NOT_APPLICABLE
             rows[each.name].reason = reason
@@ -206,6 +206,13 @@ def _why_unsupported(specs: Sequence[RunSpec]) -> str:
         return f"{error}."
     reasons = (why_unsupported(workload_class(spec.workload), make_cluster(spec)) for spec in specs)
     return next((f"{upper_first(reason)}." for reason in reasons if reason), "")
+
+
+def _why_too_risky(guarantee: Guarantee, typed: Mapping[str, Any]) -> str:
+    """Return why a user's own cluster does not get the test of a promise; empty if it does."""
+    if not guarantee.risk or cluster_in(typed).owned or guarantee.name in typed.get("only", ()):
+        return ""
+    return f"{guarantee.risk} To test it on your cluster, give --only {guarantee.name}."
 
 
 def _update(row: GuaranteeRow, guarantee: Guarantee, outcomes: Sequence[RunOutcome], runs: int, folder: Path) -> None:

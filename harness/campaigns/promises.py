@@ -26,6 +26,7 @@ class Guarantee(msgspec.Struct, frozen=True):
         stores: how many TiKV stores it needs at least.
         faults: if it speaks of a fault, the kinds of which one must be verified; also those of ``WORKLOAD_FAULTS``.
         options: further options of its runs, as fields of ``RunOptions``.
+        risk: what its test can do to a cluster. One that the harness has not started gets it only on request.
     """
 
     name: str
@@ -37,6 +38,7 @@ class Guarantee(msgspec.Struct, frozen=True):
     stores: int = 1
     faults: tuple[str, ...] = ()
     options: dict[str, Any] = {}
+    risk: str = ""
 
 
 GUARANTEES: Final = (
@@ -157,6 +159,7 @@ GUARANTEES: Final = (
         "The feed loses or invents a write, or has a wrong old value.",
         (("bank", {}),),
         options={"change_feed": True},
+        risk="A subscriber makes stores of some releases panic, and holds back garbage collection.",
     ),
 )
 # Only a deep run reaches what can break these, so they are tested with ``--deep``, or if ``--only`` names them.

@@ -172,7 +172,10 @@ class FuzzOptions(DetailedOutput):
         "none", NAMES, "Kinds of steps to leave out; see 'Search for short programs that break TiKV' in the manual."
     )
     vouched: tuple[str, ...] = load_option(
-        "none", NAMES, "Kinds of steps that a nightly TiKV has, although its version does not say so.", name="with"
+        "none",
+        NAMES,
+        "Kinds of steps to add: those of a nightly TiKV, or shared-lock on your cluster.",
+        name="with",
     )
     extremes: bool = load_option(False, FLAG, "Give half of the programs extreme arguments, such as long or many keys.")
     requests: bool = load_option(False, FLAG, "Send single requests with chosen timestamps, without client-go.")

@@ -103,6 +103,15 @@ def planned(tmp_path, monkeypatch, capsys):
 
 
 @pytest.mark.long
+def test_a_cluster_of_others_gets_the_change_feed_only_by_name(planned):
+    rows, specs, _ = planned(cluster="pd://127.0.0.1:1")
+    assert not [spec for spec in specs.values() if spec.change_feed]
+    assert rows["change-feed"]["verdict"] == "not applicable"
+    assert "--only change-feed" in rows["change-feed"]["reason"]
+    _, specs, _ = planned(cluster="pd://127.0.0.1:1", only=("change-feed",))
+    assert specs["change-feed 0"].change_feed
+
+
 def test_deep_guarantees_have_four_stores_and_the_promise_about_deletions(planned):
     assert "deletions" not in planned()[0]
     rows, specs, _ = planned(deep=True)
