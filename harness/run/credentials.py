@@ -9,7 +9,7 @@ from typing import Any
 
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.config.public_mapping import public_mapping
-from quorumquake.harness.config.public_options import MAPPING
+from quorumquake.harness.config.public_options import MAPPING, public_value
 from quorumquake.harness.config.toml_file import read_text
 from quorumquake.harness.core.credentials import REMOVED
 from quorumquake.harness.core.errors import UsageError
@@ -41,13 +41,20 @@ def with_credentials(spec: RunSpec) -> RunSpec:
     if f"://{REMOVED}@" in spec.target:
         raise UsageError("the run was saved without the password in its URL: give --target URL again")
     for name, value in spec.workload_options.items():
-        if REMOVED in str(value) and not (name == MAPPING and spec.target):
+        if name != MAPPING and _lacks_credential(name, value):
             raise UsageError(f"the run was saved without a credential: give --workload-opt {name}=VALUE again")
     stored = str(spec.workload_options.get(MAPPING))
-    if REMOVED not in stored:
+    if not spec.target or REMOVED not in stored:
         return spec
     file = Path(spec.mapping)
     if not file.is_file() or public_mapping(text := read_text(file)) != public_mapping(stored):
         problem = f", and {file} is missing or has changed" if spec.mapping else ""
         raise UsageError(f"the run was saved without the values in its mapping{problem}: give --mapping FILE")
     return dataclasses.replace(spec, workload_options=spec.workload_options | {MAPPING: text})
+
+
+def _lacks_credential(name: str, value: Any) -> bool:
+    """Return whether an option of a workload has ``REMOVED`` where a credential would be, and not as its own word."""
+    if not isinstance(value, str) or REMOVED not in value:
+        return False
+    return public_value("workload-opt", {name: value.replace(REMOVED, "secret")}) == {name: value}

@@ -84,7 +84,8 @@ def shrink_real_run(source: RunFolder, spec: RunSpec, typed: Mapping[str, Any], 
     say(f"looking for {sort} in runs of {length_s:g} s on new clusters in Docker, with {options['version']}")
     say(f"starting from {count(len(kinds), 'kind')} of faults; recording to {folder.path}")
 
-    repeats = _Repeats(scenarios, planned, sort, folder.path, {name: typed[name] for name in CLIENT if name in typed})
+    unsaved = {name: typed[name] for name in (*CLIENT, "workload-opt") if name in typed}  # no scenario has them
+    repeats = _Repeats(scenarios, planned, sort, folder.path, unsaved)
     search = VariantSearch(
         {kind: suspicion[kind] for kind in kinds},
         simpler_values(options),
