@@ -57,7 +57,7 @@ class Settings:
     elections: ElectionTimes | None = None  # how long a fault must last to depose a leader; None: it need not
     has_quick_elections: bool = False
     collects_garbage: bool = False
-    settles: bool = False  # a cluster in Docker that the run creates is probed after the final reads
+    settles: bool = False  # the run needs the probes after the final reads; others on new servers only try them
     traces_requests: bool = False
     optional_modes: tuple[str, ...] = ()  # ways to commit and to read that the run tries, but does not require
     counts_modes: bool = False  # the results count the ways to commit and to read, even if none is required

@@ -39,6 +39,9 @@ OUTAGE_NS: Final = 5 * SECOND  # what a disruptive fault takes besides that, unl
 SLOW_NS: Final = {row.name: row.outage_s * SECOND for row in TABLE if row.outage_s}
 KIND_NS: Final = 2 * SECOND  # the least time from the start of one kind to that of the next
 CALM_END_NS: Final = 15 * SECOND
+# The faults that every run of ``all`` in Docker begins with. The skew finds all processes running, and disrupts none.
+OPENING: Final = ("clock-skew", "partition", "kill", "pause")
+ALWAYS_KEPT: Final = ("partition", "kill", "clock")  # the nemeses that even the shortest of these runs has
 # Only the nemeses up to this one get their time in a random order. A longer list would be shuffled differently, and a
 # seed would leave out other nemeses than in earlier releases.
 _SHUFFLED: Final = list(NEMESES).index(FAILPOINTS) + 1
@@ -182,6 +185,7 @@ def draw_schedule(
     calm_start: bool = False,
     elections: ElectionTimes | None = None,
     calm_end_ns: int = 0,
+    opening: Sequence[str] = (),
 ) -> Schedule:
     """Draw the faults of a main phase.
 
@@ -202,6 +206,7 @@ def draw_schedule(
             a short run.
         elections: if given, each disruptive fault that aims at a leader lasts until another one is elected.
         calm_end_ns: for this time before the limit, no fault begins but those that accompany a partition.
+        opening: the kinds with which the first round begins, as far as they are among ``kinds``.
 
     Raises:
         UsageError: the cluster lacks the nodes for one of the kinds.
@@ -224,6 +229,8 @@ def draw_schedule(
     first = interval_ns // 2 + calm_ns  # before the first fault, the clients need time to show how fast they are
     if calm_start:
         builder.add_calm_start(interval_ns // 2)
+    if opening:
+        builder.put_first(opening)
     slot = 0
     while True:
         jitter = streams("nemesis", "slot", slot).below(interval_ns)
@@ -246,8 +253,19 @@ def short_run_calm_ns(limit_ns: int) -> int:
     return min(CALM_END_NS, limit_ns // 2)
 
 
+def roomy_limit_ns(names: Iterable[str]) -> int:
+    """Return a time limit in which a real cluster has a fault of each of these nemeses, and recovers from it."""
+    return 2 * (sum(_need_ns(name, ELECTION_NS) for name in names) + CALM_END_NS)
+
+
 def choose_left_out(
-    names: Sequence[str], optional: Collection[str], stream: Stream, *, limit_ns: int, election_ns: int
+    names: Sequence[str],
+    optional: Collection[str],
+    stream: Stream,
+    *,
+    limit_ns: int,
+    election_ns: int,
+    preferred: Collection[str] = (),
 ) -> tuple[str, ...]:
     """Return the optional nemeses that a short run must leave out for lack of time.
 
@@ -260,12 +278,13 @@ def choose_left_out(
         stream: draws the order in which the optional nemeses get their time.
         limit_ns: the length of the main phase.
         election_ns: how long the clients need to recover after a leader has gone.
+        preferred: the optional nemeses that get their time before all others.
     """
     needs = {name: _need_ns(name, election_ns) for name in names}
     order = [*stream.shuffle(list(NEMESES)[:_SHUFFLED]), *list(NEMESES)[_SHUFFLED:]]
     candidates = [name for name in order if name in optional and name in needs]
     kept = [name for name in names if name not in candidates]
-    for name in sorted(candidates, key=lambda name: (not needs[name], name in SLOW_NS)):
+    for name in sorted(candidates, key=lambda name: (name not in preferred, not needs[name], name in SLOW_NS)):
         taken = sum(needs[each] for each in kept)
         kinds = sum(len(NEMESES[each].kinds) for each in (*kept, name))
         has_slots = kinds * KIND_NS <= limit_ns - short_run_calm_ns(limit_ns)
@@ -292,19 +311,21 @@ def thinned(schedule: Schedule, stream: Stream) -> Schedule:
     return Schedule.of(kept, schedule.limit_ns)
 
 
-def tightened(schedule: Schedule) -> Schedule:
+def tightened(schedule: Schedule, opening: Collection[str] = ()) -> Schedule:
     """Return the schedule adapted to a short run, so that each kind takes effect and the run ends on time.
 
     The first request of each kind to PD or to a client moves into the first half: it needs a cluster that serves, so it
-    may take many attempts. A slow fault is not repeated if it may outlast the run.
+    may take many attempts. It stays behind the ``opening``. A slow fault is not repeated if it may outlast the run.
     """
+    firsts = (next((each.start for each in schedule.faults if each.kind == kind), 0) for kind in opening)
+    opened_ns = max(firsts, default=0)
     seen: set[str] = set()
     faults = []
     for fault in schedule.faults:
         is_first = fault.kind not in seen
         seen.add(fault.kind)
         if is_first and not fault.duration and not FAULTS[fault.kind].recovery_ms:
-            faults.append(msgspec.structs.replace(fault, start=fault.start // 2))
+            faults.append(msgspec.structs.replace(fault, start=(fault.start + min(fault.start, opened_ns)) // 2))
         elif is_first or fault.start + SLOW_NS.get(names_of([fault.kind])[0], 0) <= schedule.limit_ns:
             faults.append(fault)
     return Schedule.of(faults, schedule.limit_ns)

@@ -79,6 +79,13 @@ class ScheduleBuilder:
                 self._add(kind, start)
                 start += FAULTS[kind].calm_ms * MILLISECOND
 
+    def put_first(self, kinds: Sequence[str]) -> None:
+        """Begin the first round with these kinds, in this order."""
+        self._start_round([kind for kind in self._kinds if not self._is_exhausted(kind)])
+        for place, kind in enumerate(kinds, start=-len(kinds)):
+            if self._queue.get(kind):
+                self._queue[kind][0] = place
+
     def add_next(self, start: int) -> bool:
         """Add the next fault that may begin at ``start``, if there is one; return False if all kinds are exhausted."""
         possible = [kind for kind in self._kinds if not self._is_exhausted(kind)]

@@ -177,6 +177,7 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
     cluster = cluster_in(common)
     bug = str(common.get("bug", ""))
     faults = {"nemesis": (ALL,)} if cluster.owned else {}
+    common = {"time-limit": RUN["time-limit"].read(RUN["time-limit"].default), **common}  # ``all`` would lengthen it
     possible = guarantee.nemesis or (None if cluster.simulated else nemeses_where(lambda row: row.in_guarantees))
     for number, (workload, options) in enumerate(guarantee.workloads):
         servers = _enough_stores(guarantee, workload, common) if cluster.new_servers else {}

@@ -21,6 +21,7 @@ class FaultChoice(NamedTuple):
         left_out: the expendable nemeses for which the run has no time. They are not in ``injected``.
         added: the nemeses that ``deep`` adds to ``all``. ``injected`` lacks those that the cluster does not support,
             and those that the user has taken away.
+        has_opening: whether the faults of ``nemesis.schedule.OPENING`` come first.
     """
 
     injected: tuple[str, ...]
@@ -28,11 +29,12 @@ class FaultChoice(NamedTuple):
     expendable: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
     added: tuple[str, ...] = ()
+    has_opening: bool = False
 
     @staticmethod
     def of(spec: RunSpec) -> FaultChoice:
         """Read the choice from the fields of a spec."""
-        return FaultChoice(spec.nemesis, spec.named, spec.unnamed, spec.left_out, spec.added)
+        return FaultChoice(spec.nemesis, spec.named, spec.unnamed, spec.left_out, spec.added, spec.has_opening)
 
     @property
     def removed(self) -> tuple[str, ...]:
@@ -52,4 +54,5 @@ class FaultChoice(NamedTuple):
             "unnamed": self.expendable,
             "left_out": self.left_out,
             "added": self.added,
+            "has_opening": self.has_opening,
         }

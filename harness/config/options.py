@@ -128,7 +128,11 @@ class RunOptions:
     short_timers: bool = fault_option(
         False, FLAG, "Shorten the timers that a disaster and its recovery wait for.", needs=DOCKER, off=False
     )
-    time_limit_s: float = load_option("60s", DURATION, "How long load and faults last, by the cluster's clock.")
+    time_limit_s: float = load_option(
+        "60s",
+        DURATION,
+        "How long load and faults last, by the cluster's clock. [default: 60s; 2m for --nemesis all or deep in Docker]",
+    )
     concurrency: int = load_option(
         10, whole_number(1, 10_000), "Number of concurrent clients. [default: 10; for payments, as many as it needs]"
     )
@@ -428,6 +432,7 @@ class RunSpec(RunOptions):
             None in simulated runs and in runs of version 0.2.0 and older.
         unnamed: the nemeses that only ``all`` asks for in Docker. A short run may leave them out.
         left_out: the nemeses that a short run has left out. They are not in ``nemesis``.
+        has_opening: whether clock skew, a partition, a kill and a pause come first, as ``all`` in Docker has it.
         added: the nemeses that ``deep`` adds to ``all``. ``nemesis`` has those that are possible and not taken away.
         accepted: the entries that the file of ``known`` had when the run was planned.
         shipped: in a stored run with ``only_new``, the findings that it could accept, each with the releases that had
@@ -453,6 +458,7 @@ class RunSpec(RunOptions):
     named: tuple[str, ...] | None = None
     has_auto_rate: bool = False
     only_reports: bool = False
+    has_opening: bool = False
 
     @staticmethod
     def of(content: Mapping[str, Any]) -> RunSpec:
@@ -497,7 +503,8 @@ class RunSpec(RunOptions):
             names = tuple("deep" if name == "all" else name for name in names)
         elif self.added:
             omitted.add("nemesis")
-        if self.extends and self.time_limit_s == limit.read(limit.default):  # a given limit is kept
+        follows_from_faults = self.has_opening and "all" in (self.named or ())
+        if self.extends and (follows_from_faults or self.time_limit_s == limit.read(limit.default)):  # else it is given
             omitted.add(limit.name)
         asked = dataclasses.replace(self, nemesis=names)
         for table, values in ((RUN, asked), (SERVERS, self.docker)):

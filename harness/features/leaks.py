@@ -70,7 +70,7 @@ class LeakWatch(AdvisoryCheck):
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
         yield
-        if self._has_settled and not self._has_faults():
+        if self.settings.settles and self._has_settled and not self._has_faults():
             await self._record_safely(self._watch_idle_stores())
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:

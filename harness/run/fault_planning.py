@@ -43,13 +43,16 @@ from quorumquake.nemesis.registry import (
 )
 from quorumquake.nemesis.scenario_notes import scenario_notes
 from quorumquake.nemesis.schedule import (
+    ALWAYS_KEPT,
     ELECTION_NS,
+    OPENING,
     QUICK_ELECTION_NS,
     DrillPlan,
     Schedule,
     choose_left_out,
     complete_schedule,
     draw_schedule,
+    roomy_limit_ns,
     short_run_calm_ns,
     shortest_limit_ns,
     thinned,
@@ -82,7 +85,8 @@ def choose_faults(options: RunOptions, added: tuple[str, ...]) -> FaultChoice:
     injected = option.take_away(expand([*usual, *possible], {}))
     own = usual if options.cluster_choice.own_real_servers else ()
     expendable = [name for name in (*own, *filter(_is_disruptive, possible)) if name not in option.named]
-    return FaultChoice(injected, asked, tuple(name for name in expendable if name in injected), added=added)
+    unnamed = tuple(name for name in expendable if name in injected)
+    return FaultChoice(injected, asked, unnamed, added=added, has_opening=bool(own))
 
 
 def _replicas(options: RunOptions) -> int:
@@ -141,13 +145,18 @@ def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Setti
     taken_s = needed_limit_s(options, [OUTAGE]) if OUTAGE in choice.injected else 0
     left_out = choose_left_out(
         [name for name in others if name not in choice.added or _is_disruptive(name)],
-        choice.expendable,
+        [name for name in choice.expendable if not (choice.has_opening and name in ALWAYS_KEPT)],
         Streams(options.seed)("left out"),
         limit_ns=options.time_limit_ns - round(taken_s * SECOND),
         election_ns=QUICK_ELECTION_NS if settings.has_quick_elections else ELECTION_NS,
+        preferred=names_of(_opening(choice)),
     )
     kept = tuple(name for name in choice.injected if name not in left_out)
     return choice._replace(injected=kept, left_out=left_out, expendable=choice.expendable if left_out else ())
+
+
+def _opening(choice: FaultChoice) -> tuple[str, ...]:
+    return OPENING if choice.has_opening else ()
 
 
 def topology_of(options: RunOptions, cluster: Cluster, workload: Workload, selection: Selection) -> Topology:
@@ -204,15 +213,26 @@ def _draw_faults(
         calm_start=options.simulated,
         elections=settings.elections,
         calm_end_ns=short_run_calm_ns(limit_ns) if choice.left_out else 0,
+        opening=_opening(choice),
     )
     if RAFT in choice.added:
         schedule = thinned(schedule, streams("thinned"))
-    schedule = tightened(schedule) if choice.left_out else schedule
+    schedule = tightened(schedule, _opening(choice)) if choice.left_out else schedule
     return schedule.with_parameters(StaleLease.kind, back_ms=round(options.lease_step_s * 1000))
 
 
+def default_limit_s(options: RunOptions, choice: FaultChoice) -> float:
+    """Return the time limit if the user gives none: room for an outage, or for the opening and the named nemeses."""
+    if cycle := needed_limit_s(options, choice.injected):
+        return cycle
+    if not choice.has_opening:
+        return options.time_limit_s
+    wanted = {*names_of(OPENING), *(choice.asked or ())}.intersection(choice.injected)
+    return max(options.time_limit_s, roomy_limit_ns(wanted) / SECOND)
+
+
 def needed_limit_s(options: RunOptions, nemeses: Sequence[str]) -> float:
-    """Return the default time limit for these nemeses: one cycle if they have an outage, and otherwise 0."""
+    """Return the length of one cycle if these nemeses have an outage, and otherwise 0."""
     if OUTAGE not in nemeses or not (options.docker or options.simulated):
         return 0.0
     return float(cycle_s(timers_for(options), len(nemeses) - 1))

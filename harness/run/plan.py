@@ -46,11 +46,11 @@ from quorumquake.harness.run.clusters import make_cluster, missing_capability
 from quorumquake.harness.run.credentials import with_credentials
 from quorumquake.harness.run.fault_planning import (
     choose_faults,
+    default_limit_s,
     fit_faults,
     keeping_disks,
     limit_to_hosts,
     make_schedule,
-    needed_limit_s,
     notes_on_faults,
     prepare_cluster,
     prepare_for_drill,
@@ -262,8 +262,7 @@ def spec_of(
             options = _suited_to(added, options, asked.given_to_workload)
     faults = choose_faults(options, added_nemeses)
     options = keeping_disks(options, faults)
-    needed_s = 0 if "time-limit" in asked.given else needed_limit_s(options, faults.injected)
-    length: dict[str, Any] = {"time_limit_s": needed_s or options.time_limit_s}
+    length: dict[str, Any] = {} if "time-limit" in asked.given else {"time_limit_s": default_limit_s(options, faults)}
     load = ChosenLoad(options.rate, options.concurrency)
     if asked.has_auto_rate:
         load = choose_load(options, keeps_concurrency="concurrency" in asked.given)

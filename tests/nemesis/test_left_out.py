@@ -100,9 +100,9 @@ def test_the_verdict_names_what_was_left_out_and_the_stored_run_repeats_the_rest
 @pytest.mark.usefixtures("docker_engine")
 def test_in_docker_the_printed_command_repeats_the_faults():
     words = ("run", "bank", "--cluster", "docker", "--client", "tikv-client", "--seed", "1", "--dry-run")
-    first = quorumquake(*words, "--nemesis", "all,stop")
+    first = quorumquake(*words, "--nemesis", "all,stop", "--time-limit", "60s")
     command, *faults = first.stdout.splitlines()
     kinds = {word for line in faults for word in line.split()} & {*DISRUPTIVE, "store-replacement", "rolling-restart"}
-    assert kinds == {"stop"}
-    assert "Faults left out for lack of time: partition, kill, pause, membership." in first.stderr
+    assert kinds == {"partition", "kill", "stop"}
+    assert "Faults left out for lack of time: pause, membership." in first.stderr
     assert quorumquake(*shlex.split(command)[2:], "--dry-run").stdout == first.stdout

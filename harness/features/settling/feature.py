@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from typing import Any
 
 import msgspec
 
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.checkers.progress.checker import ProgressChecker
+from quorumquake.checkers.progress.checker import NAME, ProgressChecker
 from quorumquake.checkers.run import settling
 from quorumquake.cluster.api.probes import Probes
 from quorumquake.cluster.facilities import facilities_of
@@ -22,7 +23,7 @@ from quorumquake.harness.core.probes import PROBES, Begin, Conditions, End
 from quorumquake.harness.core.settling import SweptLock
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import BackgroundTask, CheckCase, NemesisOps, Phase
+from quorumquake.harness.feature import BackgroundTask, CheckCase, NemesisOps, Phase, Settings
 from quorumquake.harness.features.settling.first_look import FirstLooker
 from quorumquake.harness.features.settling.locks import LockProbe
 from quorumquake.harness.features.settling.prober import Prober
@@ -33,7 +34,9 @@ from quorumquake.harness.features.settling.watch import Watch
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.recorded_check import RecordedCheck
+from quorumquake.nemesis.registry import NEMESES
 from quorumquake.workloads.parts.registry import prefix_of
 
 
@@ -45,16 +48,31 @@ def _watches(spec: RunSpec) -> bool:
 class Settling(RecordedCheck):
     """Probes the cluster. ``settle`` follows the final reads, so these still meet what the faults have left.
 
-    If the probes themselves fail, the run goes on without them, and is unknown.
+    If the probes themselves fail, the run goes on without them. It is then unknown, unless it has them only because
+    every run on new servers does.
     """
 
     record = PROBES
     switch = "probes"
     judges_in_progress = True
 
+    def __init__(self, spec: RunSpec, settings: Settings) -> None:
+        super().__init__(spec, settings)
+        settings.settles |= _watches(spec) or needs_setup(spec.nemesis, Setup.SETTLING)
+
     @staticmethod
     def applies(spec: RunSpec) -> bool:
         return _watches(spec) or spec.docker is not None
+
+    @staticmethod
+    def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
+        """Turn the probes on for a planted bug that only they can see. Without one, the simulation never stalls."""
+        if not given.get("bug"):
+            return {}
+        from quorumquake.cluster.sim.bugs.catalogue import BUGS  # noqa: PLC0415 (a check loads no cluster)
+
+        bug = BUGS.get(given["bug"])
+        return {"probes": True} if bug and bug.options.get("probes") else {}
 
     @property
     def _creates_cluster(self) -> bool:
@@ -74,8 +92,15 @@ class Settling(RecordedCheck):
     # The run.
 
     def join(self) -> bool:
-        is_wanted = _watches(self.spec) or self.settings.settles or needs_setup(self.spec.nemesis, Setup.SETTLING)
-        return is_wanted and self._prepare()
+        return (self.settings.settles or self._settles_by_default()) and self._prepare()
+
+    def _settles_by_default(self) -> bool:
+        """Return whether the new servers must recover from all faults of the run. A drill measures that itself."""
+        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check loads nothing of TiKV)
+
+        is_supported = not any(releases.is_older(each, releases.OLDEST) for each in self.spec.releases)
+        is_promised = not any(NEMESES[name].beyond_assumptions for name in self.spec.nemesis)
+        return is_supported and is_promised and not self.settings.is_timed
 
     async def judge_start(self, clock: Clock, record: Callable[[Op], Op]) -> None:
         if not self._creates_cluster or not self._prepare():
@@ -180,6 +205,9 @@ class Settling(RecordedCheck):
 
     async def _settle(self, op: Op, *, has_run: bool = True) -> Op:
         self._is_settling = True
+        if not self.settings.settles and (down := self._down_for_good()):  # the checker of the servers judges that
+            self._failure = f"{down[0]} had ended, and did not start again"
+            return op.replace(error=self._failure)
         async with self._watching, contextlib.AsyncExitStack() as stack:
             with self._noting_failure():
                 if self._prober is not None:
@@ -190,6 +218,10 @@ class Settling(RecordedCheck):
                     result = await settle(self._prober, locks, self._keys.keys(), self._safe_point, self._end_key())
                     return op.replace(value=msgspec.to_builtins(result))
         return op.replace(error=self._failure)
+
+    def _down_for_good(self) -> list[str]:
+        exits = read_exits(self.run.folder.exits) if self.run.folder else None
+        return [each.node for each in exits or () if each.restarted is None]
 
     def _end_key(self) -> bytes:
         from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check loads no client)
@@ -216,6 +248,16 @@ class Settling(RecordedCheck):
         if SETTLE in case.history.f_names:
             own.append(Invariant(settling.NAME, settling.find_stuck_locks, settling.describe_settling))
         return own
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        """Replace the unknown verdicts by a warning if probes that only the default chose could not run."""
+        if self.settings.settles or SETTLE not in case.history.f_names:
+            return results
+        if failure := next((op.error for op in case.history.nemesis_ops() if op.f == SETTLE and op.error), None):
+            own = (NAME, settling.NAME)
+            results.verdicts = [each for each in results.verdicts if each.checker not in own or each.valid is False]
+            results.warnings.append(f"the run had no check for stalls, because {failure}")
+        return results
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:

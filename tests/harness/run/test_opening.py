@@ -1,0 +1,76 @@
+"""In Docker, every run of ``all`` or ``deep`` begins with the central faults, and ends with the probes."""
+
+import dataclasses
+import shlex
+
+import pytest
+
+from quorumquake.cluster import tikv_in_docker
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.nemesis.registry import FAULTS
+
+THREE = {"partition", "kill", "clock-skew"}
+
+
+@pytest.fixture(autouse=True)
+def _without_docker(monkeypatch):
+    monkeypatch.setattr(tikv_in_docker, "engine_answers", lambda: False)
+    with without_engine(lambda _: None):
+        yield
+
+
+def spec_in_docker(**options):
+    return make_spec("bank", **{"cluster": "docker", "client": "client-go", "seed": 1} | options)
+
+
+def drawn_faults(spec):
+    """Return the faults of a plan, without those that go on beside all others at fixed times."""
+    faults = plan_run(spec).schedule.faults
+    return [each for each in faults if not FAULTS[each.kind].fixed_times(spec.time_limit_ns)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("options", [{}, {"deep": True}, {"nemesis": "all,stop"}, {"deep": True, "time_limit": "10m"}])
+def test_the_plans_of_seeds_1_to_100_begin_with_the_three_faults_and_a_pause(options):
+    for seed in range(1, 101):
+        faults = drawn_faults(spec_in_docker(seed=seed, **options))
+        kinds = list(dict.fromkeys(each.kind for each in faults))
+        assert set(kinds[:4]) == {*THREE, "pause"}, seed
+        assert len(kinds) > 4, seed
+        assert next(each for each in faults if each.kind == kinds[3]).start < 30 * SECOND, seed
+
+
+@pytest.mark.parametrize("time_limit", ["10s", "60s"])
+def test_even_a_short_run_has_the_three(time_limit):
+    for seed in range(1, 6):
+        assert {each.kind for each in drawn_faults(spec_in_docker(seed=seed, time_limit=time_limit))} >= THREE
+
+
+@pytest.mark.parametrize(
+    ("options", "limit_s"),
+    [
+        ({}, 120),
+        ({"deep": True}, 120),
+        ({"nemesis": "all,stop"}, 220),
+        ({"nemesis": "all,-kill,-pause"}, 60),
+        ({"nemesis": "kill"}, 60),
+        ({"time_limit": "45s"}, 45),
+    ],
+)
+def test_the_default_time_limit_has_room_for_the_opening_and_the_named_faults(options, limit_s):
+    spec = spec_in_docker(**options)
+    assert spec.time_limit_s == limit_s
+    assert ("--time-limit" in shlex.split(spec.command_line())) == ("time_limit" in options)
+
+
+def test_a_stored_run_without_an_opening_keeps_its_faults():
+    spec = dataclasses.replace(spec_in_docker(seed=4, time_limit="60s"), has_opening=False)
+    assert "kill" in plan_run(spec).spec.left_out
+
+
+def test_the_simulation_has_probes_for_a_bug_that_only_they_see():
+    assert make_spec("bank", bug="leaked-latch", nemesis="partition").probes
+    assert not make_spec("bank", bug="skip-write-conflict").probes
+    assert not make_spec("bank").probes
