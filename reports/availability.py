@@ -8,13 +8,13 @@ from typing import Any, Final
 
 from markupsafe import Markup
 
-from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.progress.checker import NAME
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports import plots
+from quorumquake.reports.probe_words import probe_gist
 
 _TEMPLATE: Final = """
 <p>A healthy majority must serve within {{ bound }}. A longer outage is no stall while a fault excuses it.</p>
@@ -34,7 +34,7 @@ def availability_sections(results: Results) -> list[Section]:
     values = {"bound": details["bound"], "figure": partial(_figure, rows), "hidden": hidden}
     is_open = any(verdict.checker == NAME and verdict.valid is not True for verdict in results.verdicts)
     title = "Availability by region"
-    return [Section("regions", title, f"{details[MEASURED]}.", _TEMPLATE, values, "before faults", is_open)]
+    return [Section("regions", title, probe_gist(results), _TEMPLATE, values, "before faults", is_open)]
 
 
 def _figure(rows: Sequence[Mapping[str, Any]], faults: Sequence[InjectedFault]) -> Markup:

@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from quorumquake.checkers.run.stats import Outage, with_causes
-from quorumquake.checkers.run.write_outages import WriteOutage
+from quorumquake.checkers.run.stats import NOTABLE_NS, Outage, with_causes
+from quorumquake.checkers.run.write_outages import WriteOutage, write_outage_in
+from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.text import count, duration, listed, period, printable
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
-from quorumquake.harness.core.verdict import Anomaly, FaultSpan
+from quorumquake.harness.core.verdict import Anomaly, FaultSpan, Results
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
 
 _LIMIT: Final = 200  # characters of a plan
@@ -60,6 +61,17 @@ def write_outage_words(outage: WriteOutage | None, faults: Sequence[InjectedFaul
         cause = f"{duration(found.begin - found.last.end_ns)} after {fault_names([found.last])} had ended"
     where = "any region" if outage.key is None else f"the region of key {printable(str(outage.key), 40)}"
     return f"{duration(outage.length)} {cause}: no write to {where} succeeded ({period(found.begin, found.end)})"
+
+
+def earlier_outage_words(results: Results) -> str:
+    """Say that the longest outage of writes began before a disaster, from which its row counts; or else nothing."""
+    outage, table = write_outage_in(results), table_of(results)
+    starts = [row.aftermath.start_ns for row in table.rows if row.aftermath] if table else []
+    if not outage or not starts or not outage.begin_ns + NOTABLE_NS < starts[0] < outage.end_ns:
+        return ""
+    before, whole = duration(starts[0] - outage.begin_ns), duration(outage.length)
+    earlier = f"Writes were already down for {before} before the disaster, and for {whole} in all."
+    return f"{earlier} The table counts from the disaster."
 
 
 def fault_names(faults: Sequence[InjectedFault | FaultSpan]) -> str:

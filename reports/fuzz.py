@@ -86,7 +86,8 @@ def _compared(result: FuzzResult) -> str:
 def heading_of(finding: FuzzFinding) -> str:
     """Return the anomaly in words, and who is to blame."""
     by = " of client-go" if finding.violation.by_library else ""
-    return describe_anomaly(finding.anomaly)[0] + by + (f" (known: {finding.known})" if finding.known else "")
+    doubt = " (unknown: the machine was crowded)" if finding.is_doubted else ""
+    return describe_anomaly(finding.anomaly)[0] + by + doubt + (f" (known: {finding.known})" if finding.known else "")
 
 
 def table_head(result: FuzzResult, finding: FuzzFinding) -> tuple[str, ...]:

@@ -17,7 +17,8 @@ import msgspec
 from markupsafe import Markup
 
 from quorumquake.checkers.client_library import CLIENT_CHECKERS, NOT_READ_BACK
-from quorumquake.checkers.incidents.diagnosis import node_names
+from quorumquake.checkers.crowding import doubted_in
+from quorumquake.checkers.incidents.node_names import node_names
 from quorumquake.checkers.models import is_model
 from quorumquake.checkers.run.outline import LongHistory, compared_reads
 from quorumquake.checkers.run.stats import Outage
@@ -39,7 +40,7 @@ from quorumquake.harness.system.parallel import compute_both
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.reports import fault_wording, model_table, wording
 from quorumquake.reports.advisory import title_of
-from quorumquake.reports.bug_links import with_bug_links
+from quorumquake.reports.bug_links import link_bugs, own_reports, recognitions_in, with_bug_links
 from quorumquake.reports.explorer.embed import build_explorer
 from quorumquake.reports.explorer.payload import PARALLEL_ENTRIES
 from quorumquake.reports.leaders import leader_moves, leader_terms, read_leaders
@@ -55,6 +56,7 @@ from quorumquake.reports.long_run import (
 from quorumquake.reports.model_words import CLAIMS
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.operations import OpView, Traces
+from quorumquake.reports.probe_words import probe_sentences
 from quorumquake.reports.proofs import show_anomalies, show_incidents
 from quorumquake.reports.reach import missed_line
 from quorumquake.reports.reads import reads_section
@@ -108,7 +110,9 @@ def write_epoch_report(epoch: EpochFolder, results: Results, history: History, s
     facts = {"epoch": str(epoch.number), **run_facts(epoch.run)}
     logs = NodeLogs.open(epoch.run)
     added = sections(results, epoch.run)
-    page = render_report(results, history, spec, (), logs, facts=facts, sections=added, folder=epoch.run)
+    page = render_report(
+        results, history, spec, (), logs, facts=facts, sections=added, folder=epoch.run, page=epoch.report
+    )
     write_whole(epoch.report, page.encode())
     return epoch.report
 
@@ -145,11 +149,13 @@ def render_report(
     facts: Mapping[str, str] | None = None,
     sections: Sequence[Section] = (),
     folder: RunFolder | None = None,
+    page: Path | None = None,
 ) -> str:
     """Return the report on a history of a run, or from any file that ``check`` takes, as HTML.
 
     ``spec`` is the content of ``spec.json``, if there is one. ``facts`` are for the header, see ``run_facts``.
-    ``sections`` are what the features of the run add. ``folder`` has the evidence of the run.
+    ``sections`` are what the features of the run add. ``folder`` has the evidence of the run. ``page`` is where the
+    report will be, unless that is the usual place in this folder.
     """
     spec = spec or {}
     results = with_leading_first(results)
@@ -190,6 +196,7 @@ def render_report(
         **_timeline(history, results, evidence[0].ops if evidence else [], seen),
         faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
         logs_left_out=windows.full,
+        log_links=logs.links(page or folder.report) if logs and folder else {},
         reads=reads_section(compared_reads(history, spec.get("zones"), results), spec),
         epochs=None,
         **statistics,
@@ -216,6 +223,7 @@ def _render_long_run(
         story=build_story(folder, results, history),
         evidence=anomalies_of(results),
         explorer=dict.fromkeys(("style", "script", "markup"), ""),
+        log_links=logs.links(folder.report) if (logs := NodeLogs.open(folder)) else {},
         faults=[(fault, []) for fault in slowest_faults(seen.faults, _FAULTS)],
         performance=epochs_figure(outline.rows, invalid_epochs(results)),
         reads=reads_section(compared_reads(history, spec.get("zones"), results), spec),
@@ -249,10 +257,11 @@ def _render(
     placed: dict[str, list[tuple[Section, Markup]]] = defaultdict(list)
     for section in sections:
         template = _environment().from_string('{% import "parts.html.j2" as parts %}' + section.template)
-        content = template.render({"seen": seen, **section.values})
+        content = template.render({"seen": seen, "results": results, **section.values})
         placed[section.place].append((section, Markup(content.rstrip())))  # noqa: S704 (escaped)
     story_leads = leads(values["story"], results)
     results = beside_story(results, values["story"])
+    write_outage = write_outage_in(results)
     return render_page(
         "report",
         wording.headline(results),
@@ -268,7 +277,10 @@ def _render(
         missed=missed_line(results),
         sections=placed,
         outages=outage_rows(seen.outages),
-        write_outage=fault_wording.write_outage_words(write_outage_in(results), seen.causes),
+        write_outage=fault_wording.write_outage_words(write_outage, seen.causes),
+        write_outage_length=duration(write_outage.length) if write_outage else "",
+        doubted=doubted_in(results) if results.valid == "unknown" else [],
+        bugs=recognitions_in(results),
         options=applied_settings(spec),
         command=applied_command(spec),
         **values,
@@ -293,7 +305,7 @@ def _environment() -> jinja2.Environment:
     )
     environment.filters["advisory_title"] = title_of
     environment.filters["brief"] = lambda value: printable(value, BRIEF)
-    environment.filters["with_bug_links"] = lambda text, results: with_bug_links(printable(text, _TEXT), results)
+    environment.filters.update(link_bugs=link_bugs, with_bug_links=with_bug_links)
     environment.globals.update(
         CLAIMS=CLAIMS,
         count=count,
@@ -302,7 +314,9 @@ def _environment() -> jinja2.Environment:
         instant=instant,
         length=length,
         listed=listed,
+        own_reports=own_reports,
         period=period,
+        probe_sentences=probe_sentences,
         fault_wording=fault_wording,
         model_table=model_table,
         wording=wording,
@@ -328,6 +342,8 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview, *, story_l
         of_client = [each.note for each in results.verdicts if each.checker in CLIENT_CHECKERS]
         notes += [("Client library:", note) for note in of_client if note and note != NOT_READ_BACK]
     notes += [("Warning.", warning) for entry in entries_of([results.known]) if (warning := entry.warning())]
+    if earlier := fault_wording.earlier_outage_words(results):
+        notes.append(("Note.", earlier))
     if results.failure:
         heading = "Stopped early:" if results.failure.startswith(EARLY_STOPS) else "The run ended with an error:"
         notes.append((heading, results.failure))

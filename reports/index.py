@@ -1,88 +1,76 @@
-"""The index of a folder with many runs: their verdicts, their incidents in groups, and links to their reports."""
+"""The index of a folder: the verdicts of its gates, drills, searches and runs, and links to their reports."""
 
 from __future__ import annotations
 
 import os
-import shlex
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
-from urllib.parse import quote
+from typing import Final
 
-import msgspec
-
-from quorumquake.checkers.incidents.gist import gist_sentence, with_gist
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.text import count, printable, upper_first
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import (
     FUZZ_RESULT,
     HISTORY,
-    REPORT,
     RESULTS,
     SPEC,
     RunFolder,
     open_regular,
-    read_regular,
     write_whole,
 )
+from quorumquake.harness.outcomes.drill import DRILL_RESULT
 from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.older_sentences import with_facts
-from quorumquake.harness.outcomes.trial import verdict_of
-from quorumquake.reports import wording
-from quorumquake.reports.advisory import reported_words, title_of
+from quorumquake.harness.outcomes.gate import gates_below
 from quorumquake.reports.explorer.embed import inline_script
 from quorumquake.reports.html import render_page
-from quorumquake.reports.run_facts import DATE, merged_facts, run_facts
-from quorumquake.reports.run_warnings import warnings_of
+from quorumquake.reports.index_campaigns import apply_gates, drill_row, fuzz_row
+from quorumquake.reports.index_rows import VERDICTS, IndexRow, read_for_index, run_row
+from quorumquake.reports.many_runs import losses_words
+from quorumquake.reports.run_facts import DATE, merged_facts
 
 INDEX: Final = "index.html"
 _SCRIPT: Final = Path(__file__).parent / "templates" / "index.js"
 _OWN: Final = b'<meta name="generator" content="quorumquake">'
-_VERDICTS: Final = ("anomaly", "failed", "damaged", "unfinished", "interrupted", "unknown", "valid")  # worst first
-_NAME: Final = 60  # characters of a name from a file
-_TEXT: Final = 400  # characters of an explanation or a warning
-
-
-class IndexedRun(msgspec.Struct):
-    """A run in the index.
-
-    Attributes:
-        name: the path of its folder, from that of the index.
-        link: the address of its report; empty if it has none.
-        verdict: one of ``_VERDICTS``.
-        sentence: what happened.
-        about: its seed, its faults and so on.
-        anomalies: how many it has of each name.
-        advice: the command that writes its report, if that is missing.
-        findings: the first sentence for each class of its incidents, and for each finding that is only reported.
-        facts: see ``run_facts``.
-    """
-
-    name: str
-    link: str
-    verdict: str = "damaged"
-    sentence: str = ""
-    workload: str = ""
-    about: str = ""
-    anomalies: str = ""
-    advice: str = ""
-    findings: dict[str, str] = {}
-    facts: dict[str, str] = {}
+_KINDS: Final = {"gate": "gates", "drill": "drills", "search": "searches", "run": "runs"}
+_RED: Final = {"anomaly": "with an anomaly", "broken limit": "with a broken limit"}
 
 
 def find_runs(folder: Path) -> Iterator[RunFolder]:
     """Find the run folders at any depth below ``folder``, also damaged ones. Links such as ``latest`` do not count."""
+    return (RunFolder(place) for place, files in _walk(folder) if _is_run(place, files))
+
+
+def folders_with(name: str, folder: Path) -> list[Path]:
+    """Find the folders at any depth, outside those of runs, that have a file of this name."""
+    return [place for place, files in _walk(folder) if name in files and not _is_run(place, files)]
+
+
+def has_rows(folder: Path) -> bool:
+    """Return whether a folder has a run, a drill, a search or a gate, so that it can have an index."""
+    for place, files in _walk(folder):
+        is_search = FUZZ_RESULT in files or ("Z-seed" in place.name and "tally.json" in files)
+        if is_search or DRILL_RESULT in files or _is_run(place, files):
+            return True
+    return any(gates_below(folder))
+
+
+def _walk(folder: Path) -> Iterator[tuple[Path, list[str]]]:
     for place, folders, files in os.walk(folder):
-        own = {SPEC, RESULTS, HISTORY}.intersection(files)
-        if len(own) > 1 or (own and "Z-seed" in Path(place).name):  # other tools have files with these names too
+        if _is_run(Path(place), files):
             folders.clear()
-            yield RunFolder(Path(place))
+        yield Path(place), files
 
 
-def write_index(folder: Path, runs: Sequence[RunFolder]) -> Path:
+def _is_run(place: Path, files: list[str]) -> bool:
+    own = {SPEC, RESULTS, HISTORY}.intersection(files)
+    return len(own) > 1 or bool(own and "Z-seed" in place.name)  # other tools have files with these names too
+
+
+def write_index(folder: Path, runs: Sequence[RunFolder], searches: Mapping[Path, IndexRow] | None = None) -> Path:
     """Write ``index.html`` into ``folder`` and return its path. It reads no history, and changes no run.
+
+    ``searches`` has rows by their folders, because only campaigns can read the tally of a search.
 
     Raises:
         UsageError: another program has written a file of this name.
@@ -91,9 +79,21 @@ def write_index(folder: Path, runs: Sequence[RunFolder]) -> Path:
     page = folder / INDEX
     if page.exists() and not _is_own(page):
         raise UsageError(f"{page} exists and is not from quorumquake: move it, or name another folder")
-    rows = [*(_read_run(run, folder) for run in runs), *_searches_in_lockstep(folder, runs)]
-    write_whole(page, _render(folder.resolve().name, rows).encode())
+    rows = {run.path: run_row(run) for run in runs}
+    rows |= {place: drill_row(place / DRILL_RESULT) for place in folders_with(DRILL_RESULT, folder)}
+    rows |= {place: _stored_fuzz_row(place) for place in folders_with(FUZZ_RESULT, folder)}
+    rows |= searches or {}
+    for place, row in rows.items():
+        row.locate(place, folder)
+        if row.verdict == "unknown" and any(_is_valid_search(rows.get(above)) for above in place.parents):
+            row.is_forgiven = True
+            row.sentence += " Its search forgives that."
+    write_whole(page, _render(folder.resolve().name, [*apply_gates(folder, rows), *rows.values()]).encode())
     return page
+
+
+def _is_valid_search(row: IndexRow | None) -> bool:
+    return row is not None and (row.kind, row.verdict) == ("search", "valid")
 
 
 def _is_own(page: Path) -> bool:
@@ -104,126 +104,40 @@ def _is_own(page: Path) -> bool:
         return False
 
 
-def _read_run(folder: RunFolder, base: Path) -> IndexedRun:
-    name = folder.path.relative_to(base).as_posix()
-    run = IndexedRun(name, quote(os.fsencode(f"{name}/{REPORT}")) if os.path.isfile(folder.report) else "")  # noqa: PTH113 (it never raises)
+def _stored_fuzz_row(folder: Path) -> IndexRow:
     try:
-        spec = _read(folder.spec, dict[str, Any])
-        run.workload = printable(spec.get("workload", ""), _NAME)
-        run.facts = run_facts(folder)
-        run.about = _about(spec, run.facts)
-        results = _read(folder.results, Results) if os.path.lexists(folder.results) else Results()
-        results = with_facts(results, folder.results)
+        return fuzz_row(read_for_index(folder / FUZZ_RESULT, FuzzResult))
     except UsageError as error:
-        run.sentence = f"{error}."
-        return run
-    if results.schema_version > Results().schema_version:
-        run.verdict = "unknown"
-        run.sentence = "A newer version of quorumquake has written its results."
-        return run
-    run.verdict = verdict_of(results.exit_code) if results.stage == "judged" else "unfinished"
-    run.findings = _findings(results)
-    run.sentence = next(iter(run.findings.values()), "") or _outcome(results)
-    run.sentence += reported_words(results) + _warnings(results)
-    for each in results.only_reported():
-        sentence = upper_first(printable(each.explanation.removeprefix(f"{each.name}: "), _TEXT))
-        run.findings[f"{upper_first(title_of(each))}, only reported"] = sentence
-    run.anomalies = wording.anomaly_counts(results.counts())
-    run.advice = "" if run.link else shlex.join(["quorumquake", "report", str(folder.path)])
-    return run
+        return IndexRow("search", sentence=f"{error}.", workload="fuzz")
 
 
-def _searches_in_lockstep(base: Path, runs: Sequence[RunFolder]) -> Iterator[IndexedRun]:
-    """Yield a row for each search of ``fuzz --against`` that lies beside these runs, as that of a gate does."""
-    places = {run.path.parent.parent for run in runs if base not in (run.path, run.path.parent)}
-    for file in (file for place in places for file in place.glob(f"fuzz/[0-9]*/{FUZZ_RESULT}")):
-        name = file.parent.relative_to(base).as_posix()
-        row = IndexedRun(name, quote(os.fsencode(f"{name}/{REPORT}")), workload="lockstep")
-        try:
-            result = _read(file, FuzzResult)
-        except UsageError as error:
-            yield msgspec.structs.replace(row, sentence=f"{error}.", workload="fuzz")
-            continue
-        if result.against:
-            row.verdict, row.sentence = verdict_of(result.exit_code), f"{printable(result.headline, _TEXT)}."
-            row.about = printable(f"seed {result.seed}; in lockstep with {result.against}")
-            row.findings = {
-                printable(upper_first(each.title), _TEXT): printable(each.finding.summary, _TEXT)
-                for each in result.listed()
-                if not each.is_accepted
-            }
-            yield row
+def _worst_first(found: Sequence[IndexRow]) -> list[IndexRow]:
+    """Sort by verdict. Within a verdict, a whole comes before its runs, and then the graver row."""
+    rows = sorted(found, key=lambda row: row.name)
+    rows.sort(key=lambda row: row.gravity, reverse=True)
+    rows.sort(key=lambda row: (VERDICTS.index(row.verdict), not row.has_loss, list(_KINDS).index(row.kind)))
+    return rows
 
 
-def _read(path: Path, type_: Any) -> Any:
-    try:
-        return msgspec.json.decode(read_regular(path), type=type_)
-    except OSError as error:
-        raise UsageError(f"Cannot read {path.name}: {error.strerror}") from None
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise UsageError(f"{path.name} is damaged: {error}") from None
-
-
-def _about(spec: dict[str, Any], facts: dict[str, str]) -> str:
-    nemeses = spec.get("nemesis")
-    faults = ", ".join(map(str, nemeses)) if isinstance(nemeses, list) else ""
-    words = (
-        f"seed {spec['seed']}" if "seed" in spec else "",
-        facts.get("service") or facts.get("database") or facts.get("cluster"),
-        f"planted bug: {spec['bug']}" if spec.get("bug") else "",
-        f"faults: {faults or 'none'}",
-    )
-    return printable("; ".join(filter(None, words)))
-
-
-def _findings(results: Results) -> dict[str, str]:
-    """Map the heading of each kind of incident to the sentence of its first incident.
-
-    Invalid results without incidents give the heading and the gist of their first anomaly.
-    """
-    anomalies = results.anomalies()
-    found: dict[str, str] = {}
-    for incident in results.incidents:
-        is_other = incident.kind == "other" and incident.anomalies
-        heading = wording.describe_anomaly(incident.anomalies[0])[0] if is_other else incident.kind.replace("-", " ")
-        found.setdefault(printable(upper_first(heading), 2 * _NAME), with_gist(incident, anomalies).sentence)
-    if anomalies and not found and results.valid is False:
-        found[wording.describe_anomaly(anomalies[0].name)[0]] = gist_sentence(anomalies[0])
-    return found
-
-
-def _warnings(results: Results) -> str:
-    """Return a sentence for each warning of a run, each after a space."""
-    return "".join(
-        f" {upper_first(each.name)}: {printable(each.text, _TEXT).rstrip('.')}." for each in warnings_of(results)
-    )
-
-
-def _outcome(results: Results) -> str:
-    if results.stage != "judged":
-        return "The run still goes on, or it ended before its history was checked."
-    if results.failure:
-        return upper_first(results.failure)
-    notes = [verdict.note.rstrip(".") for verdict in results.verdicts if verdict.valid == "unknown" and verdict.note]
-    return f"{wording.headline(results)}{': ' if notes else ''}{printable('; '.join(notes))}."
-
-
-def _render(name: str, found: Sequence[IndexedRun]) -> str:
-    runs = sorted(found, key=lambda run: (_VERDICTS.index(run.verdict), run.name))
-    verdicts = Counter(run.verdict for run in runs)
+def _render(name: str, found: Sequence[IndexRow]) -> str:
+    rows = _worst_first(found)
+    verdicts = Counter(row.verdict for row in rows)
     groups: dict[str, dict[int, str]] = {}
-    for number, run in enumerate(runs):
-        for heading, sentence in run.findings.items():
+    for number, row in enumerate(rows):
+        for heading, sentence in row.findings.items():
             groups.setdefault(heading, {})[number] = sentence
-    groups = dict(sorted(groups.items(), key=lambda group: -len(group[1])))
-    workloads = sorted({run.workload for run in runs} - {""})
+    groups = dict(sorted(groups.items(), key=lambda group: (rows[min(group[1])].verdict == "valid", -len(group[1]))))
+    workloads = sorted({row.workload for row in rows} - {""})
     script, script_hash = inline_script(_SCRIPT.read_text(encoding="utf-8"))
+    kinds = [plural for kind, plural in _KINDS.items() if any(row.kind == kind for row in rows)]
     return render_page(
         "index",
-        *_headline(verdicts),
+        *_headline(rows),
         name=name,
-        facts={key: fact for key, fact in merged_facts(run.facts for run in runs).items() if key == DATE},
-        runs=runs,
+        facts={key: fact for key, fact in merged_facts(row.facts for row in rows).items() if key == DATE},
+        rows=rows,
+        trials=sum(map(_is_trial, rows)),
+        kinds=listed(kinds),
         verdicts=verdicts,
         groups=groups,
         choices={"verdict": list(verdicts), "workload": workloads, **({"incident": list(groups)} if groups else {})},
@@ -232,10 +146,35 @@ def _render(name: str, found: Sequence[IndexedRun]) -> str:
     )
 
 
-def _headline(verdicts: Counter[str]) -> tuple[str, ExitCode]:
-    runs = count(verdicts.total(), "run")
+def _is_trial(row: IndexRow) -> bool:
+    """Return whether a row counts as a run, as a search of ``fuzz`` does in a gate and in ``explore``."""
+    return row.kind == "run" or bool(row.workload)
+
+
+def _headline(rows: Sequence[IndexRow]) -> tuple[str, ExitCode]:
+    """Return a headline and a colour that are no better than the worst row. The rows have the worst first."""
+    trials = [row for row in rows if _is_trial(row) and not row.is_forgiven]
+    verdicts, runs = Counter(row.verdict for row in trials), count(len(trials), "run")
+    wholes = Counter(
+        (row.kind, _RED.get(row.verdict, "without a valid result"))
+        for row in rows
+        if not _is_trial(row) and row.verdict != "valid"
+    )
+    bad = listed([f"{count(number, kind, _KINDS[kind])} {words}" for (kind, words), number in wholes.items()])
+    is_red = any(row.verdict in _RED for row in rows)
+    remarks = losses_words(sum(row.has_loss for row in trials))
+    if forgiven := sum(row.is_forgiven for row in rows):
+        remarks += f"; {count(forgiven, 'more run')} unknown and forgiven"
     if verdicts["anomaly"]:
-        return f"Anomalies found in {verdicts['anomaly']:,} of {runs}", ExitCode.ANOMALY
-    if others := verdicts.total() - verdicts["valid"]:
-        return f"Unknown: no valid result in {others:,} of {runs}", ExitCode.UNKNOWN
-    return f"Valid: {runs}", ExitCode.VALID
+        words = f"Anomalies found in {verdicts['anomaly']:,} of {runs}" + (bad and f"; {bad}")
+    elif bad:
+        words = f"{'Not valid' if is_red else 'Unknown'}: {bad}; {verdicts['valid']:,} of {runs} valid"
+    elif is_red:
+        words = f"Not valid: a limit was broken in {verdicts['broken limit']:,} of {runs}"
+    elif others := len(trials) - verdicts["valid"]:
+        words = f"Unknown: no valid result in {others:,} of {runs}"
+    else:
+        others_valid = Counter(row.kind for row in rows if not _is_trial(row))
+        counts = [count(others_valid[kind], kind, plural) for kind, plural in _KINDS.items() if others_valid[kind]]
+        return f"Valid: {listed([*counts, *([runs] if trials else [])])}{remarks}", ExitCode.VALID
+    return words + remarks, ExitCode.ANOMALY if is_red else ExitCode.UNKNOWN

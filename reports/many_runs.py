@@ -9,6 +9,7 @@ from typing import Final
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, Finding
 from quorumquake.harness.core.known import without_numbers
+from quorumquake.harness.core.losses import is_permitted_loss
 from quorumquake.harness.core.reach import total_reach
 from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.outcomes.known import KnownEntry, entries_of
@@ -47,7 +48,13 @@ def outcomes_headline(outcomes: Mapping[str, RunOutcome]) -> str:
         missed += f"; the budget dropped {dropped:,} more"
     drills = {each.verdict for each in outcomes.values() if each.drill}
     missed += "".join(words for verdict, words in _OF_DRILLS.items() if verdict in drills)
-    return runs_headline([each.verdict for each in runs], found) + missed
+    losses = sum(any(map(is_permitted_loss, each.assumed)) for each in runs)
+    return runs_headline([each.verdict for each in runs], found) + missed + losses_words(losses)
+
+
+def losses_words(runs: int) -> str:
+    """Return the end of a headline if this many runs have a permitted loss."""
+    return f"; {count(runs, 'run')} lost transfers, which TiKV permits" if runs else ""
 
 
 def missed_by_all(outcomes: Iterable[RunOutcome]) -> str:

@@ -87,6 +87,17 @@ def _cell(models: Mapping[str, Validity], model: str, promises: Sequence[str]) -
     return Cell(model, STATES[models[model]] if model in models else "not decided")
 
 
+def scope_words(results: Results) -> str:
+    """Say why the asked models hold although transfers are lost or the run is invalid; empty if there is no need."""
+    if not any(results.models.get(model) is True for model in results.asked):
+        return ""
+    if lost := results.lost_in_disaster():
+        return f"The models judge the times before and after the disaster separately. They ignore its cost: {lost}."
+    if results.valid is False and all(results.models.get(model) is True for model in results.asked):
+        return "The models judge only what the clients read and wrote. They do not cover the anomaly of this run."
+    return ""
+
+
 def read_levels(results: Results) -> dict[str, str]:
     """Return for each kind of read the models that it satisfies, if a workload has tested them apart."""
     levels = {verdict.checker: verdict.details[MODELS] for verdict in results.verdicts if MODELS in verdict.details}

@@ -8,10 +8,12 @@ the line before it. Where times run backwards, lines may be missed.
 from __future__ import annotations
 
 import datetime as dt
+import os
 import re
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final
+from urllib.parse import quote
 
 import msgspec
 
@@ -74,6 +76,11 @@ class NodeLogs:
         # The folder may come from someone else: a link must not pull other files of this machine into the report.
         files = {path.stem: path for path in paths if path.is_file() and not path.is_symlink()}
         return NodeLogs(dict(list(files.items())[:_NODES]), origin.epoch_ns) if files else None
+
+    def links(self, page: Path) -> dict[str, str]:
+        """Return the address of each node's log, for the page with this path."""
+        paths = {node: os.path.relpath(path, page.parent) for node, path in self._files.items()}
+        return {node: f"./{quote(os.fsencode(path))}" for node, path in paths.items()}
 
     def around(self, begin: int, moment: int, end: int, limit: int = LINES) -> list[NodeLines]:
         """Return the lines of each node from ``begin`` to ``end``, in ns since the start of the run.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from typing import Final
+from urllib.parse import quote
 
 import msgspec
 
@@ -34,6 +35,7 @@ class ShownAnomaly(msgspec.Struct):
         faults: when it happened, under which faults, and between which steps of an upgrade.
         rules_out: the consistency models that it breaks.
         logs: lines of the nodes' logs from that time.
+        anchor: the address on the page, if it is the first anomaly of its name.
     """
 
     title: str
@@ -45,6 +47,7 @@ class ShownAnomaly(msgspec.Struct):
     faults: str
     rules_out: str
     logs: list[LogWindow]
+    anchor: str = ""
 
     @property
     def ops(self) -> list[OpView]:
@@ -60,7 +63,16 @@ def show_incidents(history: History, results: Results, traces: Traces) -> list[t
 def show_anomalies(history: History, results: Results, logs: LogWindows, traces: Traces) -> list[ShownAnomaly]:
     """Return all anomalies for the report, with explanations and log lines; the leading one first."""
     found = wording.leading_first(results)
-    return [_show_anomaly(history, each, logs, results, traces, number=number) for number, each in enumerate(found)]
+    shown = [_show_anomaly(history, each, logs, results, traces, number=number) for number, each in enumerate(found)]
+    names = [each.name for each in found]
+    for name in dict.fromkeys(names):
+        shown[names.index(name)].anchor = anchor_of(name)
+    return shown
+
+
+def anchor_of(anomaly: str) -> str:
+    """Return where a report has the first anomaly of this name. That of its headline is at the top, without one."""
+    return f"anomaly-{quote(anomaly, safe='', errors='replace')}"
 
 
 def _show_anomaly(

@@ -47,6 +47,8 @@ def results_json(
     if run:
         facts = run_facts(RunFolder(run))
         content["tested"] = "; ".join(facts[name] for name in _TESTED if name in facts)
+    if loss := results.permitted_loss():
+        content["permitted_loss"] = loss
     for verdict in verdicts:
         del verdict["models"], verdict["took_s"]
     return escaped(as_json(content | ({"error": error} if error else {})))

@@ -36,7 +36,7 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
     facts = {
         DATE: _date(folder),
         "service": str(about.get("service", "")),
-        "cluster": f"simulated, {count(len(stores), 'store')}" if simulated else _real_cluster(about, len(stores)),
+        "cluster": f"simulated, {count(len(stores), 'store')}" if simulated else _real_cluster(spec, len(stores)),
         "preload": str(about.get("preload", "")),
         "database": f"{about['server']} at {about.get('url')}" if "server" in about else "",
         "isolation": str(about.get("isolation", "")),
@@ -84,10 +84,14 @@ def _date(folder: RunFolder) -> str:
     return f"{began:%Y-%m-%d %H:%M} UTC"
 
 
-def _real_cluster(about: Mapping[str, Any], stores: int) -> str:
+def _real_cluster(spec: Mapping[str, Any], stores: int) -> str:
+    about = _table(spec.get("description"))
     images = _table(about.get("images"))
     if images:
         roles = Counter(str(node).rstrip("0123456789") for node in _table(about.get("nodes")))
+        if parse_cluster(str(spec.get("cluster"))).new_servers:  # the description lacks those that a disaster took
+            started = {role: _table(spec.get("docker")).get(role) for role in images}
+            roles |= Counter({role: number for role, number in started.items() if type(number) is int})
         return f"Docker, {' and '.join(f'{roles[role]} x {image}' for role, image in images.items())}"
     addresses = about.get("pd")
     if not isinstance(addresses, list):

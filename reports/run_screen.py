@@ -44,6 +44,7 @@ from quorumquake.reports.table import Selects
 from quorumquake.reports.upgrade import anomaly_words, steps_in, upgrade_lines
 from quorumquake.reports.wording import (
     assumption_words,
+    assumptions,
     coincidence_words,
     headline,
     incident_words,
@@ -73,7 +74,7 @@ def run_screen(
     """
     results = beside_story(results, story)
     title = headline(results)
-    assumed = results.assumptions() if len(fit(title, COLUMNS, 3)) > 2 else []  # the exit code may need the third line
+    assumed = assumptions(results) if len(fit(title, COLUMNS, 3)) > 2 else []  # the exit code may need the third line
     if assumed:
         title = f"{title.removesuffix(assumption_words(results))}; with {count(len(assumed), 'assumption')}"
     screen = FirstScreen(title, ExitCode(results.exit_code))
@@ -191,7 +192,8 @@ def _add_tested(screen: FirstScreen, results: Results, seen: Overview, folder: R
     for advisory in results.advisories():
         screen.optional(advisory.check, "" if advisory.why_unjudged else advisory.totals)
     if results.valid is True:
-        screen.fact("holds", some_of(boundary(results.models).get("holds", [])))
+        apart = ", apart from the lost transfers" if results.lost_in_disaster() else ""
+        screen.fact("holds", some_of(boundary(results.models).get("holds", []), after=apart))
 
 
 def _add_untested(screen: FirstScreen, results: Results, untested: Sequence[str]) -> None:

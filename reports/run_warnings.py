@@ -11,6 +11,7 @@ from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.harness.outcomes.trial import RunWarning
+from quorumquake.reports.fault_wording import earlier_outage_words
 from quorumquake.reports.first_screen import some_of
 from quorumquake.reports.wording import describe_equal, exits_in
 
@@ -31,6 +32,8 @@ def warnings_of(results: Results) -> Iterator[RunWarning]:
         has_own_line = verdict.checker in (SERVERS, Coverage.name) or verdict.note == NOT_READ_BACK
         if verdict.note and verdict.valid is True and not has_own_line:
             yield RunWarning("note", f"{verdict.checker}: {verdict.note}")
+    if earlier := earlier_outage_words(results):
+        yield RunWarning("note", earlier)
     if results.rules and (limits := results.rules.limits()):
         yield RunWarning("note", f"the rules were checked in part: {'; '.join(limits)}")
 

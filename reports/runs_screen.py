@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.losses import is_permitted_loss
 from quorumquake.harness.core.reach import total_reach
 from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.trial import RunOutcome
@@ -43,7 +44,7 @@ def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str,
             screen.notice("limit" if each.broken_limits else each.verdict, f"{name}: {each.summary}")
     _add_gaps_of_gate(screen, list(outcomes.values()))
     for phrase, runs in Counter(phrase for each in outcomes.values() for phrase in each.assumed).items():
-        screen.notice("assumed", f"in {count(runs, 'valid run')}: {phrase}")
+        screen.notice("lost" if is_permitted_loss(phrase) else "assumed", f"in {count(runs, 'valid run')}: {phrase}")
     add_known_notices(screen, known_in(outcomes.values()), "run")
     for warning in warnings_in(outcomes.values()):
         screen.notice(warning.name, warning.text)

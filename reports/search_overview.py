@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
-from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, describe, worst_code
+from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, UsageError, describe, worst_code
+from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import AcceptedAnomaly
-from quorumquake.harness.history.run_folder import REPORT, write_whole
+from quorumquake.harness.history.run_folder import REPORT, read_regular, write_whole
 from quorumquake.harness.outcomes.changed_lines import ChangedLines
 from quorumquake.harness.outcomes.listed import ListedFinding, new_first
 from quorumquake.harness.outcomes.rounds import RoundProgress
-from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.outcomes.trial import RunOutcome, verdict_of
 from quorumquake.reports.changed_lines import changed_section
 from quorumquake.reports.console import say
 from quorumquake.reports.html import render_page
 from quorumquake.reports.index import INDEX, find_runs, write_index
+from quorumquake.reports.index_rows import IndexRow
+from quorumquake.reports.proofs import anchor_of
 from quorumquake.reports.search_progress import progress_section
 
 
@@ -62,11 +66,17 @@ class SearchOverview(NamedTuple):
         code = ExitCode.VALID if is_explained else self.code
         return {**outcomes, "explore": RunOutcome(code, "", self.headline, summary, known=list(self.known))}
 
+    def index_row(self) -> IndexRow:
+        """Return the search as a row of an index."""
+        verdict, sentence = verdict_of(self.code), f"{self.headline}."
+        return IndexRow("search", verdict=verdict, sentence=sentence, about=f"explore; seed {self.seed}")
+
     def write_page(self, folder: Path) -> Path:
         """Write the page and the index of the runs into the folder of the search. Return the path of the page."""
-        if runs := list(find_runs(folder)):
-            write_index(folder, runs)
+        runs = list(find_runs(folder))
         write_whole(folder / REPORT, self.render(INDEX if runs else "").encode())
+        if runs:
+            write_index(folder, runs, {folder: self.index_row()})
         return folder / REPORT
 
     def render(self, index: str) -> str:
@@ -86,8 +96,22 @@ class SearchOverview(NamedTuple):
         )
 
     def _link_to(self, finding: ListedFinding) -> str:
+        """Return the address of a finding on the page of its trial, which may begin with another one."""
         folder = _report_folder(finding)
-        return "./" + quote(os.fsencode(os.path.relpath(folder / REPORT, self.folder))) if folder else ""
+        if folder is None:
+            return ""
+        return f"./{quote(os.fsencode(os.path.relpath(folder / REPORT, self.folder)))}{_fragment(finding, folder)}"
+
+
+def _fragment(listed: ListedFinding, folder: Path) -> str:
+    """Return ``#`` and the anchor of a finding on the page in ``folder``; empty if the page has none."""
+    finding = listed.finding
+    of_run = "rules" if finding.name == BROKEN_RULE else anchor_of(finding.name)
+    anchor = quote(os.fsencode(Path(listed.folder).name)) if finding.program else of_run
+    with contextlib.suppress(OSError, UsageError):
+        if f'id="{anchor}"'.encode() in read_regular(folder / REPORT):
+            return f"#{anchor}"
+    return ""
 
 
 def _report_folder(listed: ListedFinding) -> Path | None:

@@ -38,10 +38,11 @@ from quorumquake.reports.anomaly_text import (
     add_story,
 )
 from quorumquake.reports.epoch_words import epoch_lines
-from quorumquake.reports.fault_wording import outage_faults, write_outage_words
+from quorumquake.reports.fault_wording import earlier_outage_words, outage_faults, write_outage_words
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
 from quorumquake.reports.leading import with_leading_first
-from quorumquake.reports.model_table import as_text, boundary_words, promised, read_levels
+from quorumquake.reports.model_table import as_text, boundary_words, promised, read_levels, scope_words
+from quorumquake.reports.probe_words import probe_sentences
 from quorumquake.reports.reach import missed_line, reach_lines
 from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
 from quorumquake.reports.statistics import Overview
@@ -116,6 +117,7 @@ def run_text(
     _add_client(page, results)
     _add_checkers(page, results)
     _add_boundary(page, results.models, promised(results))
+    page.add(scope_words(results), indent=MARGIN)
     for number, (reads, words) in enumerate(read_levels(results).items()):
         page.entry("" if number else "levels", f"{reads}: {words}")
     if report:
@@ -126,7 +128,9 @@ def run_text(
 
 
 def _add_reach(page: Page, results: Results) -> None:
-    """Add what the servers did."""
+    """Add what the probes have verified, and what the servers did."""
+    for number, sentence in enumerate(probe_sentences(results) if results.valid is True else ()):
+        page.entry("" if number else "probes", sentence)
     for number, words in enumerate(reach_lines(results)):
         page.entry("" if number else "reached", words)
 
@@ -224,6 +228,7 @@ def _add_availability(page: Page, results: Results, seen: Overview, leaders: Seq
     """Add how long the cluster served, and the longest outages, slowest recovery and changes of leaders, if any."""
     if words := write_outage_words(write_outage_in(results), seen.causes):
         page.entry("writes", f"the longest outage took {words}")
+        page.add(earlier_outage_words(results), indent=MARGIN)
     if seen.served_share is not None:
         page.entry("served", served_words(seen.served_share))
     if seen.longest_outage is not None and seen.outages:

@@ -15,13 +15,14 @@ from quorumquake.checkers.client_library import (
     NOT_READ_BACK,
     REPEATED_WRITE,
 )
-from quorumquake.checkers.incidents.gist import gist, gist_sentence
+from quorumquake.checkers.incidents.gist import further_crashes, gist
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.library.blame import EXCUSED
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.harness.config.cluster_choice import parse_cluster
+from quorumquake.harness.core.losses import is_permitted_loss
 from quorumquake.harness.core.op import CommitMode, ServedAs
 from quorumquake.harness.core.text import count, either, listed, lower_first, printable, upper_first
 from quorumquake.harness.core.time import SECOND
@@ -32,6 +33,7 @@ from quorumquake.reports.advisory import reported_words
 from quorumquake.reports.blame import culprit_words, origin_words
 from quorumquake.reports.known import known_labels, recognition_words
 from quorumquake.reports.leading import leading
+from quorumquake.reports.probe_words import PROBING
 from quorumquake.reports.statistics import Overview
 
 _NAME: Final = 60  # characters of a name from outside
@@ -48,13 +50,29 @@ def describe_anomaly(name: str) -> tuple[str, str]:
 
 
 def headline(results: Results) -> str:
-    """Return the verdict in one line, with the cluster that was tested and what a valid verdict assumes."""
-    return _verdict_words(results) + culprit_words(results) + assumption_words(results)
+    """Return the verdict in one line, with the tested cluster, a permitted loss, and what a valid verdict assumes."""
+    return _verdict_words(results) + qualifying_words(results) + assumption_words(results)
+
+
+def qualifying_words(results: Results) -> str:
+    """Return what no headline omits after its verdict: further crashes, who is to blame, and a permitted loss."""
+    crashes = further_crashes(leading_anomaly(results), results.anomalies()) if _has_proof(results) else ""
+    loss = results.permitted_loss()
+    return crashes + culprit_words(results) + (loss and f"; {loss}")
+
+
+def _has_proof(results: Results) -> bool:
+    return results.valid is False and bool(results.anomalies())
+
+
+def assumptions(results: Results) -> list[str]:
+    """Return what a valid verdict assumes. A permitted loss is no assumption, and has its own place."""
+    return [phrase for phrase in results.assumptions() if not is_permitted_loss(phrase)]
 
 
 def assumption_words(results: Results) -> str:
     """Return the end of the headline of a valid verdict: ``; initial value 0 assumed``. Empty if it assumes nothing."""
-    return "".join(f"; {printable(phrase, _PHRASE)}" for phrase in results.assumptions())
+    return "".join(f"; {printable(phrase, _PHRASE)}" for phrase in assumptions(results))
 
 
 def _verdict_words(results: Results) -> str:
@@ -89,6 +107,13 @@ def incident_words(results: Results) -> str:
     return printable(first.sentence.removesuffix(".").replace("At least", "at least", 1), _SENTENCE)
 
 
+def incident_title(incident: Incident) -> str:
+    """Name the kind of an incident; if it is of no special kind, its anomaly."""
+    is_other = incident.kind == "other" and incident.anomalies
+    title = describe_anomaly(incident.anomalies[0])[0] if is_other else incident.kind.replace("-", " ")
+    return printable(upper_first(title), 2 * _NAME)
+
+
 def leading_anomaly(results: Results) -> Anomaly:
     """Return the anomaly to report first. The results must have at least one."""
     return leading(results).anomaly or results.anomalies()[0]
@@ -111,7 +136,7 @@ def incident_summary(results: Results) -> str:
     if first is None:
         return ""
     anomaly = leading(results).anomaly
-    is_in_headline = incident_words(results) or (anomaly and first.sentence == gist_sentence(anomaly))
+    is_in_headline = incident_words(results) or (anomaly and first.sentence.startswith(upper_first(gist(anomaly))))
     proved = first.details if is_in_headline else [first.sentence, *first.details]
     return " ".join(filter(None, (*(printable(each, _SENTENCE) for each in proved), coincidence_words(first))))
 
@@ -150,9 +175,8 @@ def _outcome_words(results: Results, seen: Overview, *, names_faults: bool) -> s
         done += f", under {fault_counts(seen.faults)}" if seen.faults else ", without faults"
     if results.valid is True:
         ignored = f" {client}; --client-anomalies ignores this." if client else ""
-        measured = "".join(
-            f" {upper_first(verdict.details[MEASURED])}." for verdict in results.verdicts if MEASURED in verdict.details
-        )
+        shown = (each for each in results.verdicts if each.checker not in PROBING and MEASURED in each.details)
+        measured = "".join(f" {upper_first(each.details[MEASURED])}." for each in shown)
         passed = (
             "Every check of the history passed."
             if any(each.found for each in results.advisories())

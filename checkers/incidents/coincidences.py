@@ -6,14 +6,18 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.checkers.incidents.raft_scope import relay_words
+from quorumquake.harness.core.disasters import DISASTER
+from quorumquake.harness.core.losses import FORBIDDEN_LOSSES
 from quorumquake.harness.core.text import count, listed, printable, upper_first
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.fault_table import WHILE_HELD, kind_row
 from quorumquake.harness.history.faults import InjectedFault, in_force
 
 _NAMED: Final = 3  # faults, or nodes of one
 _ROLES: Final = {"region-leader": ", a region's leader,", "pd-leader": ", the leader of PD,"}
 _CUT_OFF: Final = ("alone", "from-stores")  # shapes of partitions
+_OF_RECOVERIES: Final = ("recovery-failed", "timestamps-went-back", "missing-account", "wrong-balance")
 _UNPROVED: Final = ", but nothing proves that it took effect"
 
 
@@ -35,6 +39,12 @@ def coincidences(faults: Sequence[InjectedFault], begin: int, end: int, nodes: S
     named = [fault_sentence(fault) for fault in sorted(active[:_NAMED], key=lambda fault: fault.start_ns)]
     others = len(active) - len(named)
     return [*named, f"There {'was' if others == 1 else 'were'} {count(others, 'more fault')}."] if others else named
+
+
+def disasters_behind(anomaly: Anomaly, faults: Sequence[InjectedFault]) -> list[InjectedFault]:
+    """Return the disasters that belong to an anomaly at any time: a loss strikes after its transfers have ended."""
+    is_of_recovery = anomaly.name in FORBIDDEN_LOSSES or anomaly.name in _OF_RECOVERIES
+    return [each for each in faults if each.kind == DISASTER and each.error is None and is_of_recovery]
 
 
 def fault_sentence(fault: InjectedFault) -> str:

@@ -12,8 +12,9 @@ from msgspec.structs import replace
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents import symptoms
 from quorumquake.checkers.incidents.bank import is_bank, read_bank
-from quorumquake.checkers.incidents.coincidences import coincidences
+from quorumquake.checkers.incidents.coincidences import coincidences, disasters_behind
 from quorumquake.checkers.incidents.gist import gist_sentence
+from quorumquake.checkers.incidents.node_names import node_names
 from quorumquake.checkers.incidents.scans import scan_incidents
 from quorumquake.checkers.incidents.sentences import IncidentNarrator, has_times, keys_of, stores_of
 from quorumquake.checkers.incidents.sources import calls_at, read_versions
@@ -33,7 +34,6 @@ _WINDOWS: Final = 4  # around anomalies, if the history is too long to read it a
 _RANKS: Final = {symptoms.TIMESTAMPS: 0, symptoms.FAILED_WRITE: 1, symptoms.STALE_READS: 3}
 _RANK_OF_LOSSES: Final = 2
 _CAUSES: Final = (symptoms.TIMESTAMPS, symptoms.FAILED_WRITE, symptoms.LOST_UPDATE)
-_TABLES: Final = ("nodes", "advertised")  # in the description of a cluster; each has HOST:PORT by name
 # Incidents for anomalies that the transactions do not explain say what the checkers found, and no more.
 _KINDS: Final = {
     symptoms.LOST_WRITES: ("lost", "lost-key", "lost-row", "lost-payment", "lost-transfer"),
@@ -66,21 +66,6 @@ def with_incidents(results: Results, history: History, kind: str, cluster: Any =
     except Exception as error:  # noqa: BLE001 (the verdict stands without it)
         warning = f"the anomalies were not grouped into incidents: {type(error).__name__}: {error}"
         return replace(results, incidents=[], warnings=[*results.warnings, warning])
-
-
-def node_names(description: Any, history: History) -> dict[str, str]:
-    """Return the name at each address, from ``description`` in ``spec.json`` and from the stores that joined later.
-
-    Real clients record addresses, whereas faults and leaders have names. An address that two nodes have used gets none.
-    """
-    tables = [description.get(name) for name in _TABLES] if isinstance(description, Mapping) else []
-    pairs = [pair for table in tables if isinstance(table, Mapping) for pair in table.items()]
-    pairs += [(fault.targets[0], fault.measured.get("address")) for fault in faults_of(history) if fault.targets]
-    found: dict[str, set[str]] = {}
-    for name, address in pairs:
-        if isinstance(address, str):
-            found.setdefault(address, set()).add(name)
-    return {address: min(names) for address, names in found.items() if len(names) == 1}
 
 
 class _Diagnosis:
@@ -219,11 +204,12 @@ class _Diagnosis:
             own = [self._anomalies[at] for at in proof]
             sentence, *details = _general_sentences(own, self._results)
             begin, end = (own[0].start_ns, own[0].end_ns) if has_times(self._history.time) else (None, None)
+            until = max([end or 0, *(each.start_ns for each in disasters_behind(own[0], self._faults))])
             yield Incident(
                 _kind_of(name, self._kind),
                 sentence,
                 details,
-                [] if begin is None or end is None else coincidences(self._faults, begin, end),
+                [] if begin is None or end is None else coincidences(self._faults, begin, until),
                 begin,
                 end,
                 ops=own[0].ops[:_LISTED],

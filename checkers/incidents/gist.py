@@ -11,11 +11,13 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents.coincidences import seconds
-from quorumquake.harness.core.text import ELLIPSIS, escaped, printable, upper_first
+from quorumquake.harness.core.finding import CRASHES
+from quorumquake.harness.core.text import ELLIPSIS, count, escaped, listed, printable, upper_first
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, Incident
 
 _LONGEST: Final = 170  # characters
+_NAMED: Final = 5  # servers
 _READ: Final = 2_000  # characters at the start of an explanation
 _NEXT_TRANSACTION: Final = re.compile(r"; (?=T\d+ \(index )")
 _ASIDE: Final = re.compile(r"(?<=\d) \(index \d+, [^()]*\)| \((?:exit code|balance) [^()]*\)")
@@ -47,6 +49,18 @@ def gist_sentence(anomaly: Anomaly) -> str:
     return f"{upper_first(gist(anomaly))}."
 
 
+def further_crashes(first: Anomaly, anomalies: Sequence[Anomaly]) -> str:
+    """Return a clause on the crashes besides the first anomaly: ``; kv1 crashed at 44.8 s``. Empty without any."""
+    others = [each for each in anomalies if each.name in CRASHES and each.about.node and each != first]
+    nodes = list(dict.fromkeys(printable(each.about.node, 40) for each in others))
+    if len(others) == 1:
+        return f"; {nodes[0]} crashed {_when(others[0]) or 'too'}"
+    if not others:
+        return ""
+    which = listed(nodes) if len(nodes) <= _NAMED else count(len(nodes), "server")
+    return f"; further crashes of {which}" if first.name in CRASHES else f"; {which} crashed too"
+
+
 def after_gist(anomaly: Anomaly) -> str:
     """Return the explanation without its first clause if ``gist`` quotes that in full; otherwise all of it."""
     text = anomaly.explanation.removeprefix(f"{anomaly.name}: ")
@@ -56,8 +70,16 @@ def after_gist(anomaly: Anomaly) -> str:
 
 
 def with_gist(incident: Incident, anomalies: Sequence[Anomaly]) -> Incident:
-    """Return a stored incident with a sentence on its run. Earlier releases wrote the definition of its anomaly."""
-    first = next((anomalies[at] for at in incident.proof if 0 <= at < len(anomalies)), None)
-    if first is None or first.name not in ANOMALIES or incident.sentence != ANOMALIES[first.name].sentence:
+    """Return a stored incident with a sentence on its run, which names each server that crashed.
+
+    Earlier releases wrote the definition of its anomaly.
+    """
+    proof = [anomalies[at] for at in incident.proof if 0 <= at < len(anomalies)]
+    if not proof:
         return incident
-    return replace(incident, sentence=gist_sentence(first), details=[incident.sentence, *incident.details])
+    first = proof[0]
+    if first.name in ANOMALIES and incident.sentence == ANOMALIES[first.name].sentence:
+        incident = replace(incident, sentence=gist_sentence(first), details=[incident.sentence, *incident.details])
+    if incident.sentence == gist_sentence(first):
+        return replace(incident, sentence=f"{upper_first(gist(first))}{further_crashes(first, proof)}.")
+    return incident

@@ -8,16 +8,27 @@ from quorumquake.harness.campaigns.fuzz.tally import read_result
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.simulated.tally import SimulatedTally
-from quorumquake.harness.campaigns.tally import FUZZ_RESULT, PROGRAMS, RUNS_IN_MEMORY, kind_of_search, read_tally
+from quorumquake.harness.campaigns.tally import (
+    FUZZ_RESULT,
+    PROGRAMS,
+    RUNS_IN_MEMORY,
+    TALLY,
+    kind_of_search,
+    read_tally,
+    search_folder_at,
+)
 from quorumquake.harness.check.known_file import draft_entries, general_text
 from quorumquake.harness.check.stored_run import read_results
-from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.outcomes.crash import as_in_a_run
 from quorumquake.harness.outcomes.listed import ListedFinding, new_first
 from quorumquake.reports.fuzz import render_fuzz
+from quorumquake.reports.index import folders_with
+from quorumquake.reports.index_campaigns import fuzz_row
+from quorumquake.reports.index_rows import IndexRow
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.rounds import rounds_overview
 from quorumquake.reports.search import search_overview
@@ -44,6 +55,18 @@ def write_search_report(folder: Path) -> Path:
         return _overview(folder).write_page(folder)
     write_whole(folder / REPORT, render_fuzz(read_result(folder)).encode())
     return folder / REPORT
+
+
+def search_rows(base: Path) -> dict[Path, IndexRow]:
+    """Return a row of the index for each search with a tally below ``base``, by its folder."""
+    return {folder: _search_row(folder) for folder in folders_with(TALLY, base) if search_folder_at(folder)}
+
+
+def _search_row(folder: Path) -> IndexRow:
+    try:
+        return fuzz_row(read_result(folder)) if is_of_fuzz(folder) else _overview(folder).index_row()
+    except UsageError as error:
+        return IndexRow("search", sentence=f"{error}.")
 
 
 def open_anomalies(folder: Path, target: Path) -> list[ListedFinding]:

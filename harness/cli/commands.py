@@ -13,7 +13,7 @@ from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.batch import run_many
 from quorumquake.harness.campaigns.output_files import try_writing
-from quorumquake.harness.campaigns.tally import search_folder_at
+from quorumquake.harness.campaigns.tally import TALLY, search_folder_at
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.parts import Checked, history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
@@ -65,7 +65,7 @@ from quorumquake.nemesis.registry import NEMESES, SETS
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
 from quorumquake.reports.html import write_epoch_report, write_file_report
-from quorumquake.reports.index import find_runs, write_index
+from quorumquake.reports.index import find_runs, folders_with, has_rows, write_index
 from quorumquake.reports.pace import paced_say
 from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, summary
 
@@ -220,8 +220,8 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
         return ExitCode.VALID
     epoch = EpochFolder.at(path)
     is_bare = is_bare_history(path) or epoch is not None
-    runs = list(find_runs(path)) if path.is_dir() and not is_bare and not in_run_folder(path) else []
-    if (is_bare or runs) and "trace-url" in typed:
+    is_index = path.is_dir() and not is_bare and not in_run_folder(path) and has_rows(path)
+    if (is_bare or is_index) and "trace-url" in typed:
         raise UsageError(f"--trace-url is for the folder of one run, which {path} is not")
     if epoch:
         results, history = check_one_epoch(epoch, history_options(HistoryOptions, typed))
@@ -233,8 +233,9 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
         return ExitCode.VALID
     if others := [name for name in typed if name != "trace-url"]:
         raise UsageError(f"--{others[0]} is for a history without a run folder; use `quorumquake check` first")
-    if runs:
-        show(str(write_index(path, runs)))
+    if is_index:
+        searches = load("campaigns.folders").search_rows(path) if folders_with(TALLY, path) else {}
+        show(str(write_index(path, list(find_runs(path)), searches)))
         return ExitCode.VALID
     _report_run(RunFolder.open(path), typed.get("trace-url", ""))
     return ExitCode.VALID
@@ -430,4 +431,5 @@ def _verdict_of(run: Path) -> str:
     if results.stage != "judged":
         return "not judged"
     names = ", ".join(results.anomaly_names())
-    return f"{verdict_of(code_of(results.valid))}{': ' + names if names else ''}"
+    loss = results.permitted_loss()
+    return f"{verdict_of(code_of(results.valid))}{': ' + names if names else ''}{'; ' + loss if loss else ''}"

@@ -16,6 +16,7 @@ from quorumquake.harness.core.anomaly import FaultSpan as FaultSpan  # noqa: PLC
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.leaks import Leaks as Leaks  # noqa: PLC0414
+from quorumquake.harness.core.losses import FORBIDDEN_LOSSES, PERMITTED, loss_words
 from quorumquake.harness.core.reach import Reach
 from quorumquake.harness.core.rules import BrokenRule, RuleResults
 
@@ -272,10 +273,22 @@ class Results(msgspec.Struct):
         return self.leaks.peaks if self.leaks else {}
 
     def assumptions(self) -> list[str]:
-        """Return what a valid verdict rests on, or leaves unchecked, as phrases. Other verdicts have none."""
+        """Return what a valid verdict permits, rests on, or leaves unchecked, as phrases. Other verdicts have none."""
+        of_loss = [loss] if (loss := self.permitted_loss()) else []
         of_reader = self.reading.needed if self.reading else []
         of_checkers = [phrase for verdict in self.verdicts for phrase in verdict.assumed]
-        return list(dict.fromkeys([*of_reader, *of_checkers])) if self.valid is True else []
+        return list(dict.fromkeys([*of_loss, *of_reader, *of_checkers])) if self.valid is True else []
+
+    def lost_in_disaster(self) -> str:
+        """Return a phrase on the transfers that a disaster has cost; empty if there are none, or if that is unknown."""
+        is_judged = any(each.checker == "disaster" and each.valid != "unknown" for each in self.verdicts)
+        return loss_words(self.details_of("audit"), self.details_of("drill")) if is_judged else ""
+
+    def permitted_loss(self) -> str:
+        """Return ``lost_in_disaster`` with the remark that TiKV permits it; empty if the loss broke a promise."""
+        names = {*self.counts(), *(each.name for each in self.accepted())}
+        lost = self.lost_in_disaster()
+        return lost + PERMITTED if lost and names.isdisjoint(FORBIDDEN_LOSSES) else ""
 
     def details_of(self, checker: str) -> dict[str, Any]:
         """Return what a checker has measured; empty if it did not run."""

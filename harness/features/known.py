@@ -22,14 +22,14 @@ from quorumquake.reports.release_bugs import bugs_section, builds_of
 _SECTION: Final = """\
 {% for entry in known %}
 {% set link, label = entry.entry.link, entry.entry.label %}
-<p><b>{% if link.startswith(("https://", "http://")) %}<a href="{{ link }}">{{ label }}</a>{% else %}{{ link }}
+<p><b>{% if link.startswith(("https://", "http://")) %}<a href="{{ link }}">{{ label }}</a>{% else %}
+{{- link | with_bug_links(results) }}
 {%- endif %}</b> ({{ entry.entry.anomaly }}): {{ entry.words(1) }}</p>
 <pre class="lines"><span>{{ entry.example }}</span></pre>
 {% endfor %}"""
 _LABELS: Final = """\
 {% for name, match in labels %}
-<p>{{ match.sentence_on("The anomaly " ~ name) }}
-{% if match.link.startswith("https://") %}<a href="{{ match.link }}">Read the bug report.</a>{% endif %}</p>
+<p>{{ match.sentence_on("The anomaly " ~ name) | with_bug_links(results) }}</p>
 {% endfor %}"""
 
 

@@ -193,11 +193,16 @@ TABLE: Final = (
 
 _NEMESES: Final = {row.name: row for row in TABLE}
 OUTAGE_KINDS: Final = tuple(kind.name for kind in _NEMESES[OUTAGE].kinds)
+_SITE_CUTS: Final = {
+    "one store": "{nodes} {was} cut off from one of the other stores {when}",
+    "stores": "{nodes} {was} cut off from the other stores {when}",
+    "others": "The links between the two sides that begin or end at PD were cut {when}",
+}
 _KINDS: Final = {kind.name: kind for row in TABLE for kind in row.kinds} | {
     UPGRADE: KindRow(UPGRADE, "", "{nodes} {was} upgraded {span}"),  # a history records its steps like faults
     STORM: KindRow(STORM, "", "Each range changed under its own faults of Raft messages {span}"),
     DISASTER: KindRow(DISASTER, "", "{nodes} {was} lost {start}", is_grave=True),
-    SITE_LINK: KindRow(SITE_LINK, "", _CUT_OFF),
+    SITE_LINK: KindRow(SITE_LINK, "", "Some links to the side with {nodes} were cut {when}", _SITE_CUTS),
 }
 
 

@@ -157,7 +157,8 @@ class FuzzResult(msgspec.Struct):
             ListedFinding(
                 _apart(each.listed_as(self.cluster_options)),
                 ExitCode(each.exit_code),
-                f"in {count(each.programs, 'program')}",
+                f"in {count(each.programs, 'program')}"
+                + ("; no proof on a crowded machine" if each.is_doubted else ""),
                 self.repeat_command(each),
                 each.folder,
                 is_accepted=bool(each.known),

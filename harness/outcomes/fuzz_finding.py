@@ -86,6 +86,11 @@ class FuzzFinding(msgspec.Struct):
         )
 
     @property
+    def is_doubted(self) -> bool:
+        """Whether it leaves the verdict unknown, because the machine was crowded."""
+        return bool(self.crowding) and self.exit_code == ExitCode.UNKNOWN
+
+    @property
     def is_shrunk(self) -> bool:
         """Whether shrinking is done. A continued search keeps such a finding, and examines the others again."""
         return self.repeated > 0 or self.anomaly == CRASH

@@ -41,6 +41,8 @@ def outage_sentence(lines: Sequence[Line]) -> str:
     down, line = max(outages, key=lambda each: _rank(each[0]))
     longest = max(outages, key=lambda each: each[0].seconds.least)
     failure = _in_sentence(line)
+    if down.state == "failover" and any(row.aftermath for row in line.rows):  # writes may have been down before
+        return f"After the disaster, writes were down for {_length(down)} ({failure})."
     if down.state == "failover":
         return f"The longest outage of writes lasted {_length(down)} ({failure})."
     if down.state == "never":

@@ -16,7 +16,7 @@ from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.op import READBACK
-from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.text import count, lower_first, printable
 from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
@@ -192,7 +192,7 @@ class Scene:
         """
         return [
             {
-                "kind": printable(incident.kind.replace("-", " "), _NAME),
+                "kind": lower_first(wording.incident_title(incident)),
                 "sentence": printable(incident.sentence),
                 "span": None
                 if incident.start_ns is None or incident.end_ns is None or not self.timed

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from quorumquake.checkers.incidents.diagnosis import node_names
+from quorumquake.checkers.incidents.coincidences import disasters_behind, fault_sentence
+from quorumquake.checkers.incidents.node_names import node_names
 from quorumquake.checkers.run.outline import LongHistory
 from quorumquake.checkers.table.checker import WRONG_ANSWERS
 from quorumquake.harness.config.cluster_choice import parse_cluster
@@ -62,6 +63,7 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
     story = Story(results.anomalies().index(anomaly), *describe_anomaly(anomaly.name))
     try:
         place = _fill(story, anomaly, folder, results, history)
+        _add_disasters(story, anomaly, history)
         named = Place(anomaly.about.regions)
         story.regions = sorted((place or named).regions)
         add_cause(story, anomaly, place or named, results.broken_rules())
@@ -70,6 +72,13 @@ def build_story(folder: RunFolder | None, results: Results, history: History) ->
     except Exception as error:  # noqa: BLE001 (the verdict and its proof stand without the story)
         story.missing.append(f"The story is incomplete: {type(error).__name__}: {printable(str(error))}.")
     return story
+
+
+def _add_disasters(story: Story, anomaly: Anomaly, history: History) -> None:
+    """Name a disaster before all other faults of the anomalies that it leads to."""
+    first = [StoryFault(each.kind, fault_sentence(each)) for each in disasters_behind(anomaly, faults_of(history))]
+    story.touching = [*first, *(each for each in story.touching if each not in first)]
+    story.coinciding = [each for each in story.coinciding if each not in first]
 
 
 def _fill(story: Story, anomaly: Anomaly, folder: RunFolder | None, results: Results, history: History) -> Place | None:

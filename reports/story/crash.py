@@ -10,6 +10,7 @@ from quorumquake.harness.core.text import instant, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.faults import InjectedFault, in_force
+from quorumquake.harness.history.panic_words import CUT
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.story.events import region_events, region_lines
@@ -19,8 +20,11 @@ from quorumquake.reports.story.model import Crash, Story
 _BEFORE_NS: Final = 10 * SECOND  # in which a fault may have prepared the crash
 _EVENTS: Final = 6
 _LINES: Final = 40
+_LONGEST_FRAME: Final = 700  # characters; the name of a function comes after its generic types
+_LONGEST_LINE: Final = 200_000  # characters
 _FRAMES: Final = 120  # lines of a backtrace
 _BACKTRACE: Final = re.compile(r'(?:\[|,")(?:backtrace|stack)(?:=|":)"(.*?)(?:"\]|(?<!\\)"[,}]|$)')  # text or JSON
+_AFTER_CUT: Final = re.compile(rf"(?<={re.escape(CUT)})[ ,].*")
 _ESCAPED_QUOTE: Final = re.compile(r'\\+"')
 
 
@@ -30,7 +34,10 @@ def add_crash(
     """Fill a story with the evidence on a server's exit. ``regions`` has the one that its message names, if any."""
     panic = _ESCAPED_QUOTE.sub('"', end.cause_line or end.reason)
     story.sentence = f"{end.describe()}{end.describe_end()}."
-    story.crash = Crash(end.node, printable(panic, 1_000), _backtrace(end))
+    frames = _backtrace(end, logs)
+    story.crash = Crash(end.node, printable(panic, 1_000), frames)
+    if frames and frames[-1].endswith(CUT):
+        story.missing.append(f"The backtrace is cut short, because the log of {end.node} with its rest is missing.")
     lines = region_lines(logs, regions, end.time)
     story.logs = lines[-_LINES:]
     story.steps = [event.step(is_central=True) for event in region_events(lines)[-_EVENTS:]]
@@ -48,9 +55,18 @@ def add_crash(
         story.missing.append("The server's message names no region, so there are no events of one.")
 
 
-def _backtrace(end: ServerExit) -> list[str]:
+def _whole_line(end: ServerExit, logs: NodeLogs | None) -> list[str]:
+    """Return the line of the panic from the server's log, because an exit keeps only the start of a long line."""
+    if logs is None or not end.lines or CUT not in end.lines[0]:
+        return []
+    found = logs.search([end.lines[0].partition(CUT)[0]], end.time + _BEFORE_NS, _LONGEST_LINE)
+    return [line.text for each in found if each.node == end.node for line in each.lines[-1:]]
+
+
+def _backtrace(end: ServerExit, logs: NodeLogs | None) -> list[str]:
     """Return the frames. TiKV logs them in a field of one line; Go and plain Rust print them after the panic."""
-    field = next(filter(None, map(_BACKTRACE.search, end.lines)), None)
+    field = next(filter(None, map(_BACKTRACE.search, [*_whole_line(end, logs), *end.lines])), None)
     following = end.lines[1:] if end.cause == "crash" else []
-    frames = field[1].split("\\n") if field else following
-    return [printable(frame.replace("\\t", "  ").expandtabs(2), 300) for frame in frames[:_FRAMES] if frame.strip()]
+    frames = _AFTER_CUT.sub("", field[1]).split("\\n") if field else following
+    shown = (frame.replace("\\t", "  ").expandtabs(2) for frame in frames[:_FRAMES] if frame.strip())
+    return [printable(frame, _LONGEST_FRAME) for frame in shown]

@@ -16,9 +16,11 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.reports.story.model import StoryTxn
 
+_EVIDENCE: Final = re.compile(r"/payments/[^/]+/0*(\d+)/(\d+)$")
 _KEY_FORMS: Final = (
     ("cold key", re.compile(r"/cold-keys/.*/key/0*(\d+)$")),
     ("account", re.compile(r"/bank/[^/]+/0*(\d+)(?:/\d+/)?$")),
+    ("account", re.compile(r"/payments/[^/]+/0*(\d+)$")),
     ("key", re.compile(r'/\d/"(.*)"$')),
     ("key", re.compile(r"/0*([^/]+)$")),
 )
@@ -29,6 +31,8 @@ def stored_key_name(key: bytes) -> str:
     if name := table_key_name(key):
         return name
     text = key.decode(errors="backslashreplace")
+    if entry := _EVIDENCE.search(text):
+        return f"the entry of T{printable(entry[2], 30)} at account {printable(entry[1], 30)}"
     for noun, form in _KEY_FORMS:
         if match := form.search(text):
             return f"{noun} {printable(match[1], 60)}"

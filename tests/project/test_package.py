@@ -53,6 +53,7 @@ def test_the_wheel_adds_one_top_level_package(wheel):
 @pytest.mark.long
 def test_the_wheel_has_the_shipped_findings(wheel):
     assert "quorumquake/checkers/shipped/findings.toml" in zipfile.ZipFile(wheel).namelist()
+    assert "quorumquake/findings/early-sync.md" in zipfile.ZipFile(wheel).namelist()  # reports include such pages
 
 
 @pytest.mark.long

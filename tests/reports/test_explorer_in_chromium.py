@@ -5,6 +5,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
+from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
@@ -283,3 +284,55 @@ def test_histories_of_other_tools(browser, tmp_path, monkeypatch, entries, seen)
         settle(page)
         assert page.is_disabled("#x-key")
         assert [each for each in seen if each not in page.inner_text("#explorer")] == []
+
+
+def is_on_screen(page, selector):
+    box = page.locator(selector).first.bounding_box()
+    return box["y"] >= 0 and box["y"] + box["height"] <= page.viewport_size["height"]
+
+
+def test_a_small_screen_shows_the_confirmation_and_the_details(browser, report):
+    small = PHONE | {"viewport": {"width": 360, "height": 420}}
+    with visit(browser, f"{report.as_uri()}#from=2.5&to=7.5", **small) as page:
+        settle(page)
+        page.tap("#x-copy")
+        page.wait_for_selector("#explorer [role=status]:has-text('link')")
+        assert is_on_screen(page, "#explorer [role=status]:has-text('link')")
+        page.touchscreen.tap(*spot(page, 0.325, 70))
+        page.wait_for_selector("#x-panel h3")
+        settle(page)
+        assert is_on_screen(page, "#x-panel h3")
+
+
+def test_the_filter_takes_a_key_as_the_page_names_it(browser, report):
+    with visit(browser, report) as page:
+        settle(page)
+        page.locator("#x-key").press_sequentially("account 1")
+        assert (address(page)["key"], page.input_value("#x-key")) == ("1", "account 1")
+        assert "matching operations" in text(page, "status")
+
+
+def test_a_final_burst_does_not_flatten_the_overview(browser, tmp_path):
+    times = [*range(0, 10 * SECOND, 50 * MS), *range(10 * SECOND, 10 * SECOND + 1000)]
+    ops = [Op(0, time, 0, kind, "read", None) for time in times for kind in ("invoke", "ok")]
+    (tmp_path / "report.html").write_text(render_report(made.results(), History.from_ops(ops)), "utf-8")
+    colours = """() => {
+        const canvas = document.getElementById("x-overview");
+        const row = canvas.getContext("2d").getImageData(200, canvas.height - 12, 400, 1).data;
+        return new Set(new Uint32Array(row.buffer)).size;
+    }"""
+    with visit(browser, tmp_path / "report.html") as page:
+        settle(page)
+        assert page.evaluate(colours) > 1  # bars and their gaps, and not the background alone
+
+
+def test_a_link_unfolds_its_part_and_short_columns_keep_their_width(browser, tmp_path):
+    template = '{{ parts.table(["step", "who", "answer"], [("!100", "reader", "word " * 700)]) }}'
+    sections = [Section("release-bugs", "Bugs", "has 1", template, {}, "after anomalies")]
+    (tmp_path / "report.html").write_text(render_report(made.results(), forty_operations(), sections=sections), "utf-8")
+    with visit(browser, tmp_path / "report.html") as page:
+        settle(page)
+        page.click("text=See the list.")
+        page.wait_for_selector("details[open] #release-bugs", state="attached")
+        lines = "cell => { const all = new Range(); all.selectNodeContents(cell); return all.getClientRects().length }"
+        assert [page.locator(f"td[data-label={name}]").evaluate(lines) for name in ("step", "who")] == [1, 1]

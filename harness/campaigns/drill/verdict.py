@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from quorumquake.checkers.drill.service import has_failures
 from quorumquake.harness.core.errors import ExitCode, worst_code
+from quorumquake.harness.core.losses import is_permitted_loss
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.outcomes.drill import DrillResult, Repeat
 from quorumquake.harness.outcomes.drill_summary import known_losses
@@ -81,7 +82,8 @@ def _achieved(drill: DrillResult) -> str:
         loss_phrase(repeats) or ("nothing lost" if is_audited else "losses unknown"),
         *([f"{count(len(drill.limits), 'limit')} kept"] if drill.limits else []),
     ]
-    remarks = [*_failures_of_baseline(repeats), *(phrase for each in repeats for phrase in each.assumed)]
+    assumed = (phrase for each in repeats for phrase in each.assumed if not is_permitted_loss(phrase))  # named above
+    remarks = [*_failures_of_baseline(repeats), *assumed]
     remarks += [f"not run: {', '.join(skipped)}"] if skipped else []
     return "; ".join([", ".join(phrases), *dict.fromkeys(remarks)])
 

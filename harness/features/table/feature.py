@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Mapping
 from functools import partial
 from typing import Any, Final, cast
 
-from quorumquake.checkers.incidents.diagnosis import node_names
+from quorumquake.checkers.incidents.node_names import node_names
 from quorumquake.checkers.table.checker import TableChecker
 from quorumquake.harness.config.options import SERVERS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError

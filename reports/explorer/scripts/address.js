@@ -52,6 +52,7 @@ export function readAddress(data, hash) {
   if (!["op", "from", "to", ...FILTERS].some((name) => given.get(name))) return null;
   const view = firstView(data);
   for (const name of FILTERS) view[name] = given.get(name) ?? "";
+  view.key = data.keyOf(view.key);
   if (!OUTCOMES.includes(view.outcome)) view.outcome = "";
   const wanted = given.get("op") ?? "";
   view.op = wanted ? data.number.indexOf(Number(wanted)) : -1;

@@ -147,6 +147,12 @@ export class Data {
     return /** @type {LogBlock} */ (await this.#block(this.#detailBlocks + this.index.firstKeys.length + number));
   }
 
+  /** Return the key that a reader means: the page calls the key 1 "account 1" or "key 1". @param {string} text */
+  keyOf(text) {
+    const bare = text.replace(/^(account|key)\s+/i, "");
+    return !this.index.keys.includes(text) && this.index.keys.includes(bare) ? bare : text;
+  }
+
   /** Return 1 for each operation that passes the filters, and 0 for the others. @param {View} view */
   async filter(view) {
     const { index } = this;

@@ -47,6 +47,7 @@ export class Explorer {
   change(changes) {
     this.view = { ...this.view, ...changes };
     this.#missing = "";
+    part("copied").replaceChildren();
     clearTimeout(this.#addressTimer);
     this.#addressTimer = setTimeout(() => this.saveAddress(), ADDRESS_DELAY_MS);
     return this.render();
@@ -172,7 +173,7 @@ export class Explorer {
       this.chart.draw();
     }
     part("status").textContent = this.#status(view, this.chart.visible.length);
-    if (filtered) showFilters(view);
+    if (filtered) showFilters(data, view);
     if (filtered || view.op !== before?.op) await this.#describe(view);
     this.#described = view;
   }

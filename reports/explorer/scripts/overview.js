@@ -9,6 +9,16 @@ import { clamp, OUTCOMES, part } from "./text.js";
 const OVERVIEW_HEIGHT = 36;
 
 /**
+ * Return how many operations fill a bar. A burst, such as the final reads, is cut off, so that it flattens no other bar.
+ * @param {number[]} totals
+ */
+function fullHeight(totals) {
+  const busy = totals.filter((total) => total > 0).sort((a, b) => a - b);
+  const usual = busy[Math.floor((busy.length - 1) * 0.9)] ?? 1;
+  return Math.min(busy.at(-1) ?? 1, 1.5 * usual);
+}
+
+/**
  * Draw the throughput of the whole history, its incidents, and the part that the chart shows.
  * @param {Data} data @param {View} view @param {Layout} layout
  */
@@ -18,12 +28,14 @@ export function drawOverview(data, view, { width, left }) {
   const x = (/** @type {number} */ time) => left + (clamp(time, 0, end) / end) * (width - left);
   paint.use("ink").write("Overview", 0, OVERVIEW_HEIGHT / 2, { weight: 650, size: left < 64 ? 10 : 11 });
   paint.use("soft").fill(left, 0, width - left, OVERVIEW_HEIGHT);
-  const most = Math.max(1, ...overview[0].map((ok, at) => ok + overview[1][at] + overview[2][at]));
+  const totals = overview[0].map((ok, at) => ok + overview[1][at] + overview[2][at]);
+  const most = fullHeight(totals);
   const edge = (/** @type {number} */ at) => Math.round(x((at * end) / overview[0].length));
   for (const at of overview[0].keys()) {
     let top = OVERVIEW_HEIGHT;
+    const scale = (OVERVIEW_HEIGHT - 8) / Math.max(most, totals[at]);
     for (const [code, outcome] of OUTCOMES.entries()) {
-      const height = overview[code][at] && Math.max((overview[code][at] / most) * (OVERVIEW_HEIGHT - 8), 1);
+      const height = overview[code][at] && Math.max(overview[code][at] * scale, 1);
       top -= height;
       paint.use(outcome, code ? 0.9 : 0.45).fill(edge(at), top, edge(at + 1) - edge(at), height);
     }

@@ -5,19 +5,27 @@ import { listen } from "./gestures.js";
 import { explainMarks } from "./hits.js";
 import { byName, clamp, duration, OUTCOMES, part } from "./text.js";
 
+/** @import { Data } from "./data.js" */
 /** @import { Explorer } from "./main.js" */
 
 const SUGGESTIONS = 300; // for a filter
+const PANEL_FROM = 0.6; // of the height of the screen
 
 /** @param {(typeof FILTERS)[number]} name */
 function field(name) {
   return /** @type {HTMLInputElement | HTMLSelectElement} */ (part(name));
 }
 
-/** @param {View} view */
-export function showFilters(view) {
+/** Return the value of a filter. @param {Data} data @param {(typeof FILTERS)[number]} name */
+function valueOfField(data, name) {
+  const text = field(name).value.trim();
+  return name === "key" ? data.keyOf(text) : text;
+}
+
+/** @param {Data} data @param {View} view */
+export function showFilters(data, view) {
   for (const name of FILTERS) {
-    if (field(name).value.trim() !== view[name]) field(name).value = view[name];
+    if (valueOfField(data, name) !== view[name]) field(name).value = view[name];
     field(name).classList.toggle("x-set", view[name] !== "");
   }
   part("clear").hidden = FILTERS.every((name) => !view[name]);
@@ -42,7 +50,7 @@ export function setUpTools(explorer) {
     if (!values.length) field(name).title = `The history names no ${name}s`;
   }
   for (const name of FILTERS)
-    field(name).addEventListener("input", () => explorer.change({ [name]: field(name).value.trim() }));
+    field(name).addEventListener("input", () => explorer.change({ [name]: valueOfField(explorer.data, name) }));
   part("clear").addEventListener("click", () => {
     explorer.change({ key: "", process: "", node: "", outcome: "" });
     part("chart").focus({ preventScroll: true });
@@ -53,7 +61,7 @@ export function setUpTools(explorer) {
       () => true,
       () => false,
     );
-    part("status").textContent = copied ? "The link to this view is copied." : "Copy the link from the address bar.";
+    part("copied").textContent = copied ? "The link to this view is copied." : "Copy the link from the address bar.";
   });
   part("proved").hidden = !proved.size;
   explainMarks(explorer.data);
@@ -82,6 +90,14 @@ function showTip({ chart, data }, x, y) {
   tip.style.top = `${part("chart").offsetTop + y + 16}px`;
 }
 
+/** On a narrow screen the panel is below the chart. Scroll until its start shows. */
+function revealPanel() {
+  const { top } = part("panel").getBoundingClientRect();
+  const isBelow = top >= part("chart").getBoundingClientRect().bottom;
+  const hidden = top - innerHeight * PANEL_FROM;
+  if (isBelow && hidden > 0) scrollBy(0, hidden);
+}
+
 /** @param {Explorer} explorer */
 export function setUpGestures(explorer) {
   const { data } = explorer;
@@ -95,10 +111,12 @@ export function setUpGestures(explorer) {
     leave() {
       part("tip").hidden = true;
     },
-    pick(x, y, touch) {
+    async pick(x, y, touch) {
       const op = explorer.chart?.bandAt(x, y) ? -1 : (explorer.chart?.operationAt(x, y, touch ? 16 : 4) ?? -1);
       showTip(explorer, x, y);
-      if (op >= 0) explorer.change({ op });
+      if (op < 0) return;
+      await explorer.change({ op });
+      revealPanel();
     },
     choose(first, last) {
       const [from, to] = [first, last].map((x) => clamp(explorer.shareAt(x), 0, 1) * data.index.end);

@@ -47,7 +47,7 @@ def test_an_unverified_fault_is_only_named():
 
 
 def test_a_store_that_joined_has_its_address_in_the_history_and_a_shared_address_has_no_name():
-    from quorumquake.checkers.incidents.diagnosis import node_names
+    from quorumquake.checkers.incidents.node_names import node_names
 
     evidence = {"verified": True, "measured": {"address": "10.0.0.5:1"}}
     values = ({"id": 1}, {"id": 1, "targets": ["kv5"], "evidence": evidence})

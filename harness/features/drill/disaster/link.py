@@ -39,20 +39,20 @@ class Blows:
         """Return the handlers of the operations."""
         return {f"{verb}-{kind}": self._perform for verb in ("start", "stop") for kind in (DISASTER, SITE_LINK)}
 
-    async def start(self, kind: str, nodes: Sequence[str], work: Work) -> int:
+    async def start(self, kind: str, nodes: Sequence[str], work: Work, **plan: str) -> int:
         """Begin a fault of these nodes, and return its id. Raises NotApplicable if it is not verified."""
         fault_id = self.next_id
         self.next_id += 1
-        await self._order(f"start-{kind}", fault_id, nodes, work)
+        await self._order(f"start-{kind}", fault_id, nodes, work, **plan)
         return fault_id
 
     async def stop(self, kind: str, fault_id: int, nodes: Sequence[str], work: Work) -> None:
         """End a fault. Raises NotApplicable if that is not verified."""
         await self._order(f"stop-{kind}", fault_id, nodes, work)
 
-    async def _order(self, f: str, fault_id: int, nodes: Sequence[str], work: Work) -> None:
+    async def _order(self, f: str, fault_id: int, nodes: Sequence[str], work: Work, **plan: str) -> None:
         self._work = (nodes, work)
-        done = await self._orders.carry_out(Op(-1, 0, NEMESIS, INFO, f, {"id": fault_id}))
+        done = await self._orders.carry_out(Op(-1, 0, NEMESIS, INFO, f, {"id": fault_id, **plan}))
         if done.error:
             raise NotApplicable(f"{f} failed: {done.error}")
 
@@ -104,14 +104,17 @@ class Link:
         wanted = [name for name in _CUTS[state] if name in self._cuts]
         for name in [each for each in wanted if each not in self._in_force]:
             cut = partial(self._faults.partition, self._cuts[name])
-            self._in_force[name] = await self._blows.start(SITE_LINK, self.far, cut)
+            self._in_force[name] = await self._blows.start(SITE_LINK, self._far_ends(name), cut, what=name)
             self._record(Apart(self._clock.now(), since, self._parted_by(self._in_force)))
         if needless := [name for name in self._in_force if name not in wanted]:
             now = self._clock.now()
             self._record(Apart(now, now, self._parted_by(wanted)))  # from now on, nothing proves more
         for name in reversed(needless):
             heal = partial(self._faults.heal, self._cuts[name])
-            await self._blows.stop(SITE_LINK, self._in_force.pop(name), self.far, heal)
+            await self._blows.stop(SITE_LINK, self._in_force.pop(name), self._far_ends(name), heal)
+
+    def _far_ends(self, cut: str) -> list[str]:
+        return [node for node in self.far if any(node in link for link in self._cuts[cut].links)]
 
     @staticmethod
     def _parted_by(cuts: Collection[str]) -> Literal["up", "lag", "cut"]:

@@ -1,0 +1,32 @@
+"""What the checks for stalls have measured. These are details, which no report begins with."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorumquake.checkers.invariants import MEASURED
+from quorumquake.checkers.progress.checker import NAME as PROGRESS
+from quorumquake.checkers.progress.checker import UNJUDGED
+from quorumquake.harness.core.text import count, upper_first
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Results
+
+PROBING: Final = (PROGRESS, "settling")  # checkers
+
+
+def probe_sentences(results: Results) -> list[str]:
+    """Return a sentence from each of these checks."""
+    details = map(results.details_of, PROBING)
+    return [f"{upper_first(each[MEASURED])}." for each in details if MEASURED in each]
+
+
+def probe_gist(results: Results) -> str:
+    """Say how many regions were probed and from when on, because the probes miss every earlier outage."""
+    details = results.details_of(PROGRESS)
+    starts = [span[0] for row in details.get("availability", ()) for span in (*row["served"], *row["failed"])]
+    if not starts:
+        return ""
+    outage = round(details["longest_outage_ns"] / SECOND)
+    since = f"in that time, the longest outage took {outage} s" if outage else "no outage in that time"
+    unjudged = "; some probes were not judged" if details.get(UNJUDGED) else ""
+    return f"{count(details['regions'], 'region')} probed from {min(starts) / SECOND:.0f} s on; {since}{unjudged}"
