@@ -25,6 +25,7 @@ from quorumquake.checkers.run.stats import Outage
 from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
+from quorumquake.harness.config.output_kinds import PAGE
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.leaders import LeaderChange
@@ -121,10 +122,12 @@ def write_file_report(path: Path, results: Results, history: History) -> Path:
     """Write the report on a history without a run folder next to its file, and return the path of the report.
 
     Raises:
+        UsageError: another file has the name of the report.
         EnvironmentFailure: the report cannot be written.
     """
     folder = path if path.is_dir() else path.parent if path.is_file() else Path()  # a pipe has no folder
     page = folder / (f"{path.name}.html" if path.is_file() else REPORT)
+    PAGE.require_replaceable(page)
     write_whole(page, render_report(results, history).encode())
     return page
 

@@ -79,6 +79,7 @@ def soak_screen(summary: SearchSummary, code: ExitCode, workloads: Mapping[str, 
     findings = [each.listed()._replace(where=f"in run {each.number:,}") for each in summary.findings]
     screen = _screen(summary, code, findings, some_of([name for name, has_run in workloads.items() if has_run]))
     screen.fact("not tested", some_of([name for name, has_run in workloads.items() if not has_run]))
+    screen.fact("cluster", summary.tested)
     screen.fact("tally", totals)
     return screen.text("")
 

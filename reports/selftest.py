@@ -36,7 +36,7 @@ def _markdown(row: PlantedBugRow) -> str:
 def selftest_text(rows: Sequence[PlantedBugRow]) -> str:
     """Return how many bugs were found, and each that was not."""
     found = [row for row in rows if row.anomaly]
-    lines = [f"{len(found)} of {count(len(rows), 'planted bug')} found"]
+    lines = [f"{len(found)} of {count(len(rows), 'planted bug')} found on a simulated cluster"]
     if found:
         times = [row.cpu_s for row in found]
         lines[0] += f"; CPU time until then: median {median(times):.0f} s, longest {max(times):.0f} s"

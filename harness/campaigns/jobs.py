@@ -6,7 +6,6 @@ import math
 from collections.abc import Mapping, Sequence
 
 from quorumquake.cluster.hosts.docker.capacity import Capacity, measure_capacity
-from quorumquake.cluster.hosts.docker.dry_run import is_dry_run
 from quorumquake.cluster.tikv_in_docker import engine_answers
 from quorumquake.harness.campaigns.job_plan import Demand, JobPlan, plan_jobs
 from quorumquake.harness.campaigns.workers import SlotWorker, Worker
@@ -14,6 +13,7 @@ from quorumquake.harness.config.option_table import DOCKER
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.system.dry_run import is_dry_run
 from quorumquake.harness.system.slot import Slot
 from quorumquake.reports.console import as_json, say, show
 

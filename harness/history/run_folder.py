@@ -253,6 +253,8 @@ def _make_new(parent: Path, name: str) -> Path:
 
 def _point(link: Path, target: str) -> None:
     """Create or replace a link atomically. Without symbolic links, ``RunFolder.open`` searches for the newest run."""
+    if os.path.isfile(link) and not os.path.islink(link):  # noqa: PTH113, PTH114 (they never raise)
+        return  # a file of the user
     draft = _draft(link)
     with contextlib.suppress(OSError, NotImplementedError):
         draft.symlink_to(target)

@@ -13,7 +13,6 @@ from quorumquake.cluster.api import READ_REPLICAS, READ_TABLES, READ_WEAKLY, REL
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.cluster.hosts.docker.dry_run import dry_run, is_dry_run, say_assumed
 from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
@@ -37,6 +36,7 @@ from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import kind_row, needs_disks, needs_setup
+from quorumquake.harness.system.dry_run import dry_run, is_dry_run, say_assumed
 from quorumquake.harness.system.slot import current_slot
 from quorumquake.harness.tested_system import SystemUnderTest, system_of
 from quorumquake.nemesis.name_hints import require_nemeses

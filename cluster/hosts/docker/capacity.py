@@ -8,10 +8,10 @@ from contextlib import closing
 from typing import NamedTuple
 
 from quorumquake.cluster.hosts.docker import locality, remote
-from quorumquake.cluster.hosts.docker.dry_run import is_dry_run
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.free_memory import FreeMemory
 from quorumquake.harness.system.cores import allowed_cores, cpu_quota, siblings_together
+from quorumquake.harness.system.dry_run import is_dry_run
 from quorumquake.harness.system.tuning import usable_cores
 
 

@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.api import Capability
-from quorumquake.cluster.hosts.docker.dry_run import is_dry_run
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, PART, Engine, remove_container
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
 from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.dry_run import is_dry_run
 from quorumquake.harness.system.memory import amount
 
 NEEDS_THIS_MACHINE: Final = Capability(False, "the Docker engine does not share this machine's processes and network")

@@ -6,10 +6,10 @@ from functools import partial
 from typing import Final
 
 from quorumquake.cluster.hosts.docker import helper, remote
-from quorumquake.cluster.hosts.docker.dry_run import is_dry_run, say_assumed
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.linux.netns import is_privileged
 from quorumquake.cluster.linux.network import TryCommands
+from quorumquake.harness.system.dry_run import is_dry_run, say_assumed
 
 _ASSUMED: Final = (
     "a dry run starts no container, so this plan assumes all faults of the network; if the engine lacks one, the same "

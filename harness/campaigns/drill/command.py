@@ -11,7 +11,7 @@ from typing import Any
 
 from quorumquake.checkers.drill.service import why_no_baseline
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.harness.campaigns.batch import announce_notes, run_trials, write_for_ci
+from quorumquake.harness.campaigns.batch import announce_notes, run_trials, tested_words, write_for_ci
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.plan import PlannedDrill, as_outcome
 from quorumquake.harness.campaigns.processes import processes
@@ -62,7 +62,9 @@ def drill(typed: Mapping[str, Any], limits: Sequence[str], junit_file: Path | No
     planned.open_folder()
     outcomes = _simulate(planned) if planned.first.simulated else _run_in_turn(planned)
     result = planned.conclude(outcomes)
-    code = write_for_ci(outcomes | {planned.name: as_outcome(result)}, junit_file, result.code)
+    code = write_for_ci(
+        outcomes | {planned.name: as_outcome(result)}, junit_file, result.code, tested_words(planned.parts)
+    )
     show(drill_screen(result) if as_text else as_json(result))
     return code
 

@@ -12,6 +12,7 @@ import pytest
 
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.history.run_folder import RunFolder
 
 SHORT = ("--time-limit", "3s", "--nemesis", "none")
 
@@ -45,6 +46,16 @@ def test_selftest_keeps_a_foreign_file_in_its_folder():
     Path("unsynced-log.toml").write_text("mine = true")
     with pytest.raises(UsageError, match="is not a scenario"):
         invoke(["selftest", "unsynced-log", "--scenarios", "."])
+
+
+def test_a_report_and_the_link_to_the_latest_run_keep_foreign_files():
+    Path("h.edn").write_text("{:process 0 :type :invoke :f :write :value 1}\n{:process 0 :type :ok :f :write :value 1}")
+    for name in ("h.edn.html", "latest"):
+        Path(name).write_text("mine")
+    with pytest.raises(UsageError, match="is not a page"):
+        invoke(["report", "h.edn"])
+    RunFolder.create(Path(), "bank", "seed1").make_latest()
+    assert Path("h.edn.html").read_text() == Path("latest").read_text() == "mine"
 
 
 def test_a_scenario_replaces_a_scenario_and_its_command_is_quoted(capsys):
