@@ -30,11 +30,15 @@ class PlannedFailure(msgspec.Struct, frozen=True):
 
 
 class DrillPlan(msgspec.Struct, frozen=True):
-    """The rows of a drill, the length of its baseline, and an estimate of the whole main phase."""
+    """The rows of a drill, the length of its baseline, and an estimate of the whole main phase.
+
+    ``preload`` is the option's value. The estimate leaves out its time.
+    """
 
     rows: tuple[PlannedFailure, ...]
     baseline_ns: int
     expected_ns: int
+    preload: str | None = None
 
     def describe(self) -> str:
         """One line for each row, and one for the expected time."""
@@ -43,5 +47,11 @@ class DrillPlan(msgspec.Struct, frozen=True):
             how = f"for {row.duration / SECOND:g} s" if row.duration else "once" if row.kind == DISASTER else "in turn"
             what = f"cannot run: {row.why_not}" if row.why_not else f"{how:<10} {FAILURES[row.name]}"
             lines.append(f"{row.name:<16} {what}")
-        minutes = math.ceil(self.expected_ns / (60 * SECOND))
-        return "\n".join([*lines, f"about {minutes} min by the cluster's clock, with the waits for its recovery"])
+        expected = expected_words(self.expected_ns, self.preload)
+        return "\n".join([*lines, f"{expected} by the cluster's clock, with the waits for its recovery"])
+
+
+def expected_words(expected_ns: int, preload: str | None) -> str:
+    """Say how long a drill will take. The time of a preload depends on the disks, and has no estimate."""
+    minutes = math.ceil(expected_ns / (60 * SECOND))
+    return f"the unknown time to preload {preload}, plus {minutes} min" if preload else f"about {minutes} min"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import math
 from collections.abc import Mapping, Sequence
 from contextlib import closing, nullcontext
 from pathlib import Path
@@ -26,6 +25,7 @@ from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, plan_run, used_client
 from quorumquake.harness.run.run import Finished, run
+from quorumquake.nemesis.drill_plan import expected_words
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.live_runs import LiveRuns
@@ -76,7 +76,7 @@ def _announce(planned: PlannedDrill, plans: Sequence[Plan]) -> None:
         say(kubernetes.whereabouts())
     repeats = f", {count(planned.repeats, 'repeat')}" if planned.repeats > 1 else ""
     expected_ns = planned.repeats * sum(each.expected_ns for each in drills)
-    minutes = "" if spec.simulated else f", about {math.ceil(expected_ns / SECOND / 60)} min"
+    minutes = "" if spec.simulated else f", {expected_words(expected_ns, spec.preload)}"
     say(f"drill{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}{repeats}{minutes}")
     for note in dict.fromkeys(note for plan in plans for note in plan.notes):
         say(note)

@@ -7,6 +7,8 @@ import contextlib
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from msgspec.structs import replace
+
 from quorumquake.checkers.drill.checker import DrillChecker
 from quorumquake.checkers.drill.disaster.checker import DisasterChecker
 from quorumquake.cluster.api import Cluster
@@ -100,7 +102,8 @@ class Drill(RecordedCheck):
         self._cluster = cluster
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
-        return Schedule((), drill=plan_drill(self._names, self._cluster, topology, self.spec.failure_time_s))
+        plan = plan_drill(self._names, self._cluster, topology, self.spec.failure_time_s)
+        return Schedule((), drill=replace(plan, preload=self.spec.preload))
 
     # The run.
 

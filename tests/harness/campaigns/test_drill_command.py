@@ -155,6 +155,14 @@ def test_a_gate_keeps_its_budget_and_its_own_limits_apart_from_the_drill(tmp_pat
     }
 
 
+def test_a_dry_run_promises_no_time_for_a_preload(capsys):
+    words = ["--cluster", "docker", "--client", "client-go", "--only", "pd-dies", "--preload", "1T,20000-regions"]
+    assert invoke(["drill", "--dry-run", *words]) == ExitCode.VALID
+    printed = "".join(capsys.readouterr())
+    assert "time to preload" in printed
+    assert "about 2 min" not in printed
+
+
 def test_no_run_follows_a_dead_baseline(tmp_path, monkeypatch):
     def run_trials(trials, *_):
         begun.extend(trials)
