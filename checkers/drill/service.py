@@ -12,7 +12,7 @@ from quorumquake.checkers.drill.attempts import Attempts
 from quorumquake.checkers.drill.outages import SHORTEST, Outage
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.drill_record import Strain
-from quorumquake.harness.core.drill_table import Second, Service
+from quorumquake.harness.core.drill_table import HARNESS_LIMIT, Second, Service
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 
@@ -92,7 +92,7 @@ class Load:
             )
         if len(held_back) - stuck > max(_NOTABLE_SHARE * len(planned), stuck // 4):  # clients free up one by one
             late = count(len(held_back) - stuck, "payment")
-            found.append(f"The harness was a limit: {late} began late or never, although clients were free.")
+            found.append(f"{HARNESS_LIMIT}: {late} began late or never, although clients were free.")
         return found
 
 
@@ -104,7 +104,7 @@ def strained(begin: int, end: int, strains: Sequence[Strain]) -> list[str]:
     if (busy := sum(each.idle < _LEAST_IDLE for each in own)) > len(own) / 4:
         found.append(f"The machine was a limit: it had almost no idle CPU for {busy / len(own):.0%} of the time.")
     if (busy := sum(each.harness > _MOST_HARNESS for each in own)) > len(own) / 4:
-        found.append(f"The harness was a limit: it used a whole core for {busy / len(own):.0%} of the time.")
+        found.append(f"{HARNESS_LIMIT}: it used a whole core for {busy / len(own):.0%} of the time.")
     return found
 
 

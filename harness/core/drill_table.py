@@ -10,6 +10,7 @@ from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.verdict import Results
 
 DRILL_CHECKER: Final = "drill"
+HARNESS_LIMIT: Final = "The harness was a limit"  # begins a remark on payments that it began late
 # The failures in the order of the rows, with the words of the table.
 FAILURES: Final = {
     "store-dies": "A store dies",

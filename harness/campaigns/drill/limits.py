@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 
 from quorumquake.harness.config.option_types import DURATION
-from quorumquake.harness.core.drill_table import FAILURES, Row
+from quorumquake.harness.core.drill_table import FAILURES, HARNESS_LIMIT, Row
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.outcomes.drill import COLUMNS, FailureSummary, Figure, LimitOutcome, Repeat
@@ -30,6 +30,7 @@ _PREDICATES: Final = {  # by column: what a failure did, with a place for the fi
     "slow": "had a p99 of {}",
     "whole-again": "took {} until the replicas were whole again",
 }
+_OF_PLANNED_STARTS: Final = ("failed", "slow")  # a payment that the harness begins late counts in these
 _WORST_FIRST: Final = ("broken", "unknown", "holds")
 _DIGITS: Final = 12  # 7 % is not exactly 7 / 100
 
@@ -109,6 +110,9 @@ class DrillLimit(NamedTuple):
         if judged.verdict == "holds" and (down := down_of(row, self.column)) and not self._allows(down.unseen):
             unseen = amount_words(down.unseen, "seconds")
             return _Judged("unknown", f"in {row.failure}, an outage of {unseen} could have gone unseen")
+        is_late = self.column in _OF_PLANNED_STARTS and any(each.startswith(HARNESS_LIMIT) for each in row.remarks)
+        if judged.verdict == "broken" and is_late:
+            return judged._replace(verdict="unknown", why=f"{judged.why}, but the harness did not keep the rate")
         return judged
 
     def _judge_total(self, repeat: Repeat) -> _Judged:

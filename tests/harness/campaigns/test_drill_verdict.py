@@ -164,3 +164,9 @@ def test_a_valid_headline_names_the_rows_that_did_not_run_and_failures_without_a
 def test_a_limit_says_what_the_figure_means():
     (limit,) = drill(repeat(row(), row("majority-lost", lost=30), lost=30), limits=["lost <= 0"]).limits
     assert limit.why == "majority-lost lost 30 transfers; the limit applies to 2 failures"
+
+
+def test_payments_that_the_harness_began_late_break_no_limit_of_theirs():
+    late = row(remarks=["The harness was a limit: 7 payments began late or never, although clients were free."])
+    result = drill(repeat(late), limits=["failed < 5%", "slow < 100ms", "down < 5s"])
+    assert [each.verdict for each in result.limits] == ["unknown", "unknown", "broken"]
