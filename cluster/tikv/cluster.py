@@ -23,9 +23,11 @@ from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.cluster.tikv.readiness import TikvProfile, split_at, spread_leaders, wait_for_leader, wait_until_ready
+from quorumquake.cluster.tikv.slow_leftovers import readmit_stores
 from quorumquake.cluster.tikv.two_sites import lead_in_first_site, place_in_sites
 from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.config.library_facts import Library
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import MILLISECOND
 
 TSO_S: Final = 3.0  # for the TSO to follow the clock of PD's leader; 0.1 s is enough on an idle machine
@@ -110,6 +112,8 @@ class TikvCluster(HostCluster):
         if self.api.access.keyspace and not boot:
             await check_keyspace(self.api)
         await wait_until_ready(self.api, stores, check)
+        warnings = [] if boot else await self._readmit_stores(on_step)
+        refusing: set[int] = set()
         leading: set[int] = set()
         if sites:
             on_step("placing the replicas in the two sites")
@@ -118,9 +122,16 @@ class TikvCluster(HostCluster):
             on_step("splitting regions and spreading their leaders")
             await split_at(self.api, split_keys)
             await wait_until_ready(self.api, stores, check)
-            await spread_leaders(self.api, split_keys, leading)
+            refusing = await spread_leaders(self.api, split_keys, leading)
             self.pd.keep_borders(split_keys)
         with contextlib.suppress(PdError):
+            if refusing:
+                idle = listed(
+                    [self.servers.name_at(each.address) for each in await self.api.stores() if each.id in refusing]
+                )
+                warnings.append(
+                    f"PD gave {idle} no leader of the workload at the start, so faults there may test little"
+                )
             self.facts["pd_version"] = await self.api.version()
             self.facts["stores"] = {
                 self.servers.name_at(each.address): each.version for each in await self.api.stores()
@@ -129,8 +140,16 @@ class TikvCluster(HostCluster):
             self.facts["max_replicas"] = await self.api.replicas()
             self.facts["regions"] = len(await self.api.regions())
             self.facts |= await self.api.build_facts()
+        self.facts |= {"start_warnings": warnings} if warnings else {}
         await self.client_links.open(server.host for server in self.servers)
         await self.pd.look()
+
+    async def _readmit_stores(self, on_step: OnStep) -> list[str]:
+        lookout = TikvLookout(self.pd_addresses, self.api.access, self.servers.name_at, ())
+        try:
+            return await readmit_stores(lookout, on_step)
+        finally:
+            await lookout.close()
 
     async def stop(self) -> None:
         """Close the connections to PD, and those of the clients."""

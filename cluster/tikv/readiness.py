@@ -148,22 +148,29 @@ async def split_at(api: PdApi, keys: Sequence[bytes]) -> None:
         raise await _failure(api, f"the cluster's regions could not be split within {SPLIT_S:g} s: {where}")
 
 
-async def spread_leaders(api: PdApi, keys: Sequence[bytes], among: Collection[int] = ()) -> None:
-    """Spread the leaders of the regions of these keys over all stores, or ``among`` some, as far as PD can in time."""
+async def spread_leaders(api: PdApi, keys: Sequence[bytes], among: Collection[int] = ()) -> set[int]:
+    """Spread the leaders of the regions of these keys over all stores, or ``among`` some, as far as PD can in time.
+
+    Return the ids of the stores that should lead one of these regions, and lead none.
+    """
+    refusing: set[int] = set()
 
     async def move_leaders() -> int:
         regions = await api.regions()
         ours = [region for region in regions if any(region.contains(api.encode(key)) for key in keys)]
         moves = 0
+        refusing.clear()
         for number, region in enumerate(ours):
             stores = [store for store in region.stores if store in among] or region.stores
             target = stores[number % len(stores)]
             if region.leader != target:
                 moves += 1
+                refusing.update({target} - {each.leader for each in ours})
                 await api.transfer_leader(region.id, target)
         return moves
 
     await until_pd(move_leaders, lambda moves: not moves, SPREAD_S)  # PD refuses while a region is moving
+    return refusing
 
 
 class TikvProfile(ServerProfile):

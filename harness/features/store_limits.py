@@ -36,7 +36,8 @@ class StoreLimits(Feature):
             left_out = self._leave_out_modes(described)
             without = f"; the run leaves out {listed(left_out)}" if left_out else ""
             self.run.warn(f"{store}, and quorumquake supports TiKV {oldest} and newer{without}")
-        for warning in (*self._name_lacking(described), *described.get("release_warnings", ())):
+        of_cluster = (*described.get("release_warnings", ()), *described.get("start_warnings", ()))
+        for warning in (*self._name_lacking(described), *of_cluster):
             self.run.warn(warning)
         if described.get("max_replicas") == 1 and takes_stores_away(self.spec.nemesis):
             self.run.warn(ONE_REPLICA)
