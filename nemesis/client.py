@@ -67,6 +67,7 @@ class NemesisClient:
         clients: the processes of the clients; None if the clients run in this process.
         requests: controls the faults of the clients' single requests.
         others: the handlers of further operations, by the name of the operation.
+        keeps_times: whether a person has written the faults, so that they wait for no recovery.
 
     Attributes:
         verified: how many instant faults of each kind were verified.
@@ -83,7 +84,9 @@ class NemesisClient:
         clients: ClientProcesses | None = None,
         requests: ClientRequests | None = None,
         others: Mapping[str, Callable[[Op], Awaitable[Op]]] | None = None,
+        keeps_times: bool = False,
     ) -> None:
+        self._keeps_times = keeps_times
         self._faults = cluster.faults
         self._schedule = schedule
         self._longer_ns = 0  # how much longer the main phase may take than the schedule
@@ -117,8 +120,9 @@ class NemesisClient:
 
     @property
     def threads(self) -> int:
-        """The number of nemesis operations that may run at a time: one for each kind of fault and each handler."""
-        return max(1, len({fault.kind for fault in self._schedule.faults})) + len(self._others)
+        """The number of nemesis operations that may run at a time: one for each kind, or written fault, and handler."""
+        lanes = {fault.id if self._keeps_times else fault.kind for fault in self._schedule.faults}
+        return max(1, len(lanes)) + len(self._others)
 
     def generator(self) -> ScheduleGenerator:
         """Return a generator of the scheduled faults. Its ``update`` must also receive the clients' operations."""
@@ -126,6 +130,7 @@ class NemesisClient:
             self._schedule,
             real=self._real,
             one_at_a_time=self._hosts is not None,
+            keeps_times=self._keeps_times,
             late_splits=LateSplits(self._schedule, self._topology),
             turn=self._turn,
         )

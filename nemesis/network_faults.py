@@ -79,7 +79,13 @@ class Partition(LastingFault):
             targets = complete_targets(given, topology)
         else:  # the shape says which part the nodes play
             targets = {"on": shape, "nodes": existing_nodes(given.get("nodes", given.get("on")), topology)}
-        return self.with_parameters(given, topology, {"shape": shape, **lost, **targets})
+        plan = {"shape": shape, **lost, **targets}
+        if not cut_of(plan, targets["nodes"], topology).links:
+            raise UsageError(
+                f"this partition cuts no link, because the shape {shape} leaves {', '.join(targets['nodes'])} no other "
+                "side: change the targets, or give each of them a partition of its own at the same time"
+            )
+        return self.with_parameters(given, topology, plan)
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:
         """Return the shares of short, middle and long partitions, which depend on whether a leader is cut off.

@@ -20,7 +20,6 @@ from quorumquake.nemesis.raft_triggers import Triggered
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import Schedule, fault_title, fixed_times_of
 from quorumquake.nemesis.schedule_builder import SHORTEST_NS
-from quorumquake.nemesis.schedule_generator import reserved_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.targets import AT_REGION, FaultParams
 
@@ -28,7 +27,13 @@ _NETWORK: Final = tuple(each.name for each in Degrade.parameters)
 
 
 def scenario_notes(
-    written: Iterable[PlannedFault], schedule: Schedule, topology: Topology, *, real: bool, is_shrunk: bool = False
+    written: Iterable[PlannedFault],
+    schedule: Schedule,
+    topology: Topology,
+    *,
+    is_saved: bool = False,
+    may_wait: bool = False,
+    in_turn: bool = False,
 ) -> list[str]:
     """Return a sentence for each value that the run does not use as it is written.
 
@@ -36,28 +41,36 @@ def scenario_notes(
         written: the faults as the scenario has them.
         schedule: what ``complete_schedule`` has made of them.
         topology: the nodes and keys of the run.
-        real: whether the cluster is real.
-        is_shrunk: whether ``shrink`` may have rounded the times, which then look as if a person had chosen them.
+        is_saved: whether the scenario repeats a run with its waits. A drawn schedule meets the limits on times too.
+        may_wait: whether a disruptive fault waits for the clients to recover.
+        in_turn: whether lasting faults never overlap, as on the user's own nodes.
     """
     notes = []
     for given, fault in zip(Schedule.of(written, schedule.limit_ns).faults, schedule.faults, strict=True):
         found = [*_on_targets(given.plan, fault, topology), *_on_parameters(given.plan, fault, topology)]
-        # A drawn schedule meets these limits too, and its scenario must repeat without notes.
-        if not is_shrunk and not _has_drawn_time(fault, topology, schedule.limit_ns):
-            if fault.kind in OUTAGE_KINDS:
-                found += _on_outage(fault, schedule, topology)
-            else:
-                found += [*_on_times(given.plan, fault, schedule.limit_ns, real=real), *_on_idle(fault.plan, topology)]
+        if is_saved:
+            found += _on_waits(fault, topology, schedule.limit_ns) if may_wait else ()
+        elif fault.kind in OUTAGE_KINDS:
+            found += _on_outage(fault, schedule, topology)
+        else:
+            found += [*_on_times(given.plan, fault, schedule.limit_ns), *_on_idle(fault.plan, topology)]
+            found += _on_earlier_faults(fault, schedule, in_turn=in_turn)
         notes += [f"{fault_title(fault)}: {note}" for note in found]
     return notes
 
 
-def _has_drawn_time(fault: PlannedFault, topology: Topology, limit_ns: float) -> bool:
-    """Whether the fault starts when a drawn one does: at a random nanosecond, or at a fixed time of its kind."""
-    if fault.start % MILLISECOND:
-        return True
-    times = fixed_times_of(FAULTS[fault.kind], topology, int(limit_ns))
-    return any(fault.start in (start, start // 2) for start, _ in times)  # a short run moves the first one forward
+def _on_waits(fault: PlannedFault, topology: Topology, limit_ns: float) -> Iterator[str]:
+    """Yield a note if a person has put a disruptive fault into a saved scenario, as its round time shows."""
+    kind = FAULTS[fault.kind]
+    is_drawn = fault.start % MILLISECOND or fault.kind in OUTAGE_KINDS or fixed_times_of(kind, topology, int(limit_ns))
+    if kind.recovery_ms and not is_drawn:
+        yield "it may wait for a recovery, because the scenario repeats a run; to keep the times, add `waits = false`"
+
+
+def _on_earlier_faults(fault: PlannedFault, schedule: Schedule, *, in_turn: bool) -> Iterator[str]:
+    earlier = schedule.faults[: fault.id - 1] if in_turn and fault.duration else ()
+    if other := next((each for each in reversed(earlier) if each.stop > fault.start), None):
+        yield f"it waits for the end of fault {other.id}, because faults on your own nodes never overlap"
 
 
 def _on_targets(given: FaultParams, fault: PlannedFault, topology: Topology) -> Iterator[str]:
@@ -105,7 +118,7 @@ def _on_parameters(given: FaultParams, fault: PlannedFault, topology: Topology) 
         yield f"a region begins at key {plan['key']} already, so the fault splits at the next possible key"
 
 
-def _on_times(given: FaultParams, fault: PlannedFault, limit_ns: float, *, real: bool) -> Iterator[str]:
+def _on_times(given: FaultParams, fault: PlannedFault, limit_ns: float) -> Iterator[str]:
     plan = fault.plan
     if not fault.duration:
         lengths = [name for name in ("stall_ms", "hold_ms", "deaf_ms", "for_ms") if given.get(name)]
@@ -114,9 +127,6 @@ def _on_times(given: FaultParams, fault: PlannedFault, limit_ns: float, *, real:
         return
     if fault.duration < SHORTEST_NS and fault.start + SHORTEST_NS <= limit_ns:
         yield f"for is raised to {SHORTEST_NS / SECOND:g} s, the shortest time of a fault"
-    last_ns = limit_ns - reserved_ns(fault.kind, limit_ns)
-    if real and last_ns < fault.stop < limit_ns:
-        yield f"it is undone from {max(last_ns, fault.start) / SECOND:g} s on, to be over within the time limit"
     if plan.get("period_ms", 0) * MILLISECOND >= max(fault.duration, SHORTEST_NS):
         yield "period_ms is not shorter than for, so the clocks jump only once"
     for name in ("reserve_ms", "after_start_ms"):
@@ -130,9 +140,16 @@ def _on_outage(outage: PlannedFault, schedule: Schedule, topology: Topology) -> 
         yield f"it begins later, after a calm of {calm / SECOND:g} s"
     if outage.duration <= topology.timers.bound_ms * MILLISECOND:
         yield f"it can prove no stall, because for is within the bound of {topology.timers.bound_ms / 1000:g} s"
+    begins = max(outage.start - calm, 0)
+    ends = begins + calm + outage.duration
+    alone = f"it runs alone after a calm of {calm / SECOND:g} s, so it does not overlap with fault"
     for other in schedule.faults:
-        if other.id != outage.id and other.start < outage.stop and other.stop > outage.start - calm:
-            yield f"it runs alone after a calm of {calm / SECOND:g} s, so it does not overlap with fault {other.id}"
+        is_waiting = other.id > outage.id if other.kind in OUTAGE_KINDS else other.start >= begins
+        due = other.start - calm if other.kind in OUTAGE_KINDS else other.start
+        if is_waiting and due < ends:
+            yield f"{alone} {other.id}, which moves to {(ends + other.start - due) / SECOND:g} s or later"
+        elif other.kind not in OUTAGE_KINDS and other.start < begins < other.stop:
+            yield f"{alone} {other.id}, which ends early, at about {begins / SECOND:g} s"
 
 
 def _on_idle(plan: FaultParams, topology: Topology) -> Iterator[str]:

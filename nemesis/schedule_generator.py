@@ -7,11 +7,12 @@ from typing import Final
 
 from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
-from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, Op
+from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.nemesis.agenda import Agenda, LateSplits
+from quorumquake.nemesis.client_recovery import ClientRecovery
 from quorumquake.nemesis.fault import InstantFault
 from quorumquake.nemesis.membership_faults import StoreReplacement
 from quorumquake.nemesis.outage_turn import OutageTurn
@@ -25,6 +26,8 @@ MAX_ATTEMPTS_UNVERIFIED: Final = 30  # for a kind of which no fault was verified
 POLL_NS: Final = 200 * MILLISECOND  # until an operation that has to wait is considered again
 PATIENCE_NS: Final = 30 * SECOND  # the longest wait for the clients to recover; an election takes 10 to 20 s
 CALM_WAIT_NS: Final = 15 * SECOND  # the longest that a fault waits for a calm cluster
+IN_ORDER_NS: Final = 300 * MILLISECOND  # the longest that a written step waits for one with the same name
+LATE_MS: Final = "late_ms"  # in the value of a written fault that starts more than a second after its time
 _AT_A_MAJORITY: Final = ("majority", "stores", "pds", "all")
 
 
@@ -44,7 +47,10 @@ class ScheduleGenerator:
     An outage is due one calm before its start. It ends all other faults, and none starts until its ``turn`` is over.
     It lasts as long as planned, even beyond the time limit.
 
-    Set ``awaits_clients`` to False if a scenario lists the operations: an idle client would never count as recovered.
+    With ``keeps_times``, a person has written the faults. They then wait only for an outage, ``one_at_a_time`` and
+    ``held``, and a lasting one is not tried again after its planned stop.
+
+    Set ``awaits_clients`` to False if the operations of the clients say nothing about the cluster's recovery.
 
     Times count from the first call of ``next``. No fault starts while ``held`` is set. With ``skips_held``, those
     that are due meanwhile do not start afterwards either, unless no fault of their kind was verified.
@@ -56,12 +62,14 @@ class ScheduleGenerator:
         *,
         real: bool = False,
         one_at_a_time: bool = False,
+        keeps_times: bool = False,
         late_splits: LateSplits | None = None,
         turn: OutageTurn | None = None,
     ) -> None:
         self._turn = turn or OutageTurn()
         self._late_splits = late_splits
         self._one_at_a_time = one_at_a_time
+        self._keeps_times = keeps_times
         self.held = False
         self.skips_held = False
         self.awaits_clients = True
@@ -76,11 +84,11 @@ class ScheduleGenerator:
         self._attempts: dict[int, int] = {}
         self._verified: set[str] = set()  # the kinds of which a fault was verified
         self._origin: int | None = None
-        self._open: dict[str, tuple[Op, int]] = {}  # the operations under way by ``f``, and when they began
+        self._open: dict[tuple[str, object], tuple[Op, int]] = {}  # the operations under way, and when they began
         self._real = real
         self._has_new_store = False
         self._disruptions: set[int] = set()  # the ids of the faults in force that disrupt or slow
-        self._clients = ClientRecovery()
+        self._clients = ClientRecovery(0)
         disruptive = {fault.kind for fault in schedule.faults if FAULTS[fault.kind].recovery_ms}
         # In a short run the wait is shorter, so that every kind occurs.
         self._patience = min(PATIENCE_NS, min([self._limit, *self._outages.values()]) / 2 / max(len(disruptive), 1))
@@ -91,7 +99,7 @@ class ScheduleGenerator:
         Starts with equal keys wait and expire for equal reasons.
         """
         fault = self._faults[op.value["id"]]
-        if fault.id in self._outages:
+        if fault.id in self._outages or self._keeps_times:
             return fault.id
         return op.f, min(fault.duration, SHORTEST_NS), self._real and _takes_majority(fault)
 
@@ -99,8 +107,7 @@ class ScheduleGenerator:
         """The next operation that is due and may begin."""
         if self._origin is None:
             self._origin = ctx.time
-            if self.awaits_clients:
-                self._clients.count = sum(isinstance(thread, int) for thread in ctx.processes)
+            self._clients = ClientRecovery(sum(isinstance(thread, int) for thread in ctx.processes))
         now = ctx.time - self._origin
         if not any(isinstance(thread, str) for thread in ctx.free):
             return PENDING
@@ -113,14 +120,21 @@ class ScheduleGenerator:
             op = entry.op
             if not self._must_wait(op, now):
                 self._agenda.remove(entry)
-                self._open[op.f] = (op, now)
-                return op.replace(time=ctx.time)
+                self._open[_key(op)] = (op, now)
+                return self._with_delay(op, now).replace(time=ctx.time)
         if not self._agenda:
             return PENDING if self._open else None
         following = self._agenda.following(now)
         if following is None or (due and following > now + POLL_NS):
             following = now + POLL_NS
         return later(ctx, self._origin + following)
+
+    def _with_delay(self, op: Op, now: int) -> Op:
+        """Add ``LATE_MS`` to the start of a written fault that has missed its time. An outage follows its calm."""
+        fault = self._faults[op.value["id"]]
+        if not self._keeps_times or _is_stop(op) or fault.id in self._outages or now - fault.start <= SECOND:
+            return op
+        return op.replace(value={**op.value, LATE_MS: (now - fault.start) // MILLISECOND})
 
     @property
     def is_quiet(self) -> bool:
@@ -142,6 +156,8 @@ class ScheduleGenerator:
         fault = self._faults[op.value["id"]]
         if fault.id in self._outages:
             return now > self._limit and fault.id != self._turn.fault_id
+        if self._keeps_times:
+            return now > max(fault.start, self._limit - MARGIN_NS)
         if self._needs_calm(op) and now > fault.start + CALM_WAIT_NS:
             return True
         if self.held and self.skips_held and fault.kind in self._verified:
@@ -153,10 +169,13 @@ class ScheduleGenerator:
         return start + min(fault.duration, SHORTEST_NS) + self._steps_ns(fault) <= self._limit - MARGIN_NS
 
     def _steps_ns(self, fault: PlannedFault) -> float:
-        return reserved_ns(fault.kind, self._limit) if self._real else 0
+        """Return the time that a real run reserves to inject and undo a drawn fault; less in a short run."""
+        if not self._real or self._keeps_times:
+            return 0
+        return min(FAULTS[fault.kind].real_ms * MILLISECOND, self._limit / 2 - SHORTEST_NS)
 
     def _must_wait(self, op: Op, now: int) -> bool:
-        if op.f in self._open:  # the history could not tell which completion belongs to which
+        if self._waits_for_namesake(op, now):
             return True
         if _is_stop(op):
             return False
@@ -164,16 +183,24 @@ class ScheduleGenerator:
             return not (op.value["id"] == self._turn.fault_id and self.is_quiet and self._turn.has_rested())
         return self._waits_for_others(op, now)
 
+    def _waits_for_namesake(self, op: Op, now: int) -> bool:
+        """Whether ``op`` must follow an open operation with its name. Two instant faults would share their means."""
+        began = [time for other, time in self._open.values() if other.f == op.f]
+        may_overlap = self._keeps_times and self._faults[op.value["id"]].duration > 0
+        return bool(began) and not (may_overlap and now - min(began) >= IN_ORDER_NS)
+
     def _waits_for_others(self, op: Op, now: int) -> bool:
         starting = [other for other, _ in self._open.values() if not _is_stop(other)]
         fault = self._faults[op.value["id"]]
         is_held = self.held or (self._one_at_a_time and fault.duration > 0 and self._has_lasting())
-        if is_held or any(_is_exclusive(other) for other in starting) or (starting and _is_exclusive(op)):
+        if is_held or self._keeps_times:
+            return is_held
+        if any(_is_exclusive(other) for other in starting) or (starting and _is_exclusive(op)):
             return True
         kind = FAULTS[fault.kind]
         others = [FAULTS[self._faults[op.value["id"]].kind] for op in starting]
         if kind.needs_calm:
-            is_disturbed = bool(self._disruptions) or not self._clients.most_recovered
+            is_disturbed = bool(self._disruptions) or not self._clients.most_recovered(now)
             return is_disturbed or any(each.needs_calm or each.recovery_ms or each.slows for each in others)
         is_last_chance = fault.kind not in self._verified and not self._fits(fault, now + POLL_NS)
         if not self._real or not kind.recovery_ms or is_last_chance:
@@ -181,12 +208,12 @@ class ScheduleGenerator:
         return any(each.needs_calm for each in others) or self._waits_for_recovery(fault, now)
 
     def _waits_for_recovery(self, fault: PlannedFault, now: int) -> bool:
-        is_recovering = not self._clients.recovered and now - self._clients.disturbed_at < self._patience
+        is_recovering = now - self._clients.disturbed_at < self._patience and not self._clients.all_recovered(now)
         return is_recovering or (_takes_majority(fault) and self._is_replacing())
 
     def _is_replacing(self) -> bool:
         """Whether a store joins, holds regions or leaves."""
-        return self._has_new_store or any(f.endswith(StoreReplacement.kind) for f in self._open)
+        return self._has_new_store or any(f.endswith(StoreReplacement.kind) for f, _ in self._open)
 
     def _has_lasting(self) -> bool:
         """Whether a lasting fault starts, is in force or stops."""
@@ -197,17 +224,17 @@ class ScheduleGenerator:
         """Track the clients' recovery by their operations; when a nemesis operation ends, plan its stop or retry."""
         now = op.time - (self._origin or 0)
         if op.process != NEMESIS:
-            if self._real:
+            if self._real and self.awaits_clients:
                 self._clients.observe(op, now)
             if self._late_splits is not None:
                 self._late_splits.observe(op)
-        elif op.f in self._open:
-            current, began = self._open[op.f]
+        elif _key(op) in self._open:
+            current, began = self._open[_key(op)]
             fault = self._faults[current.value["id"]]
             if FAULTS[fault.kind].recovery_ms:
                 self._clients.disturb(now)
             if "evidence" in (op.value or {}):  # else it is the invocation
-                del self._open[op.f]
+                del self._open[_key(op)]
                 self._plan_follow_up(fault, current, began, op.replace(time=now))
 
     def _plan_follow_up(self, fault: PlannedFault, current: Op, began: int, done: Op) -> None:
@@ -256,7 +283,8 @@ class ScheduleGenerator:
             return now if done.error else now + fault.duration
         if done.error:
             return max(fault.stop, now)
-        stop = max(began + fault.duration if self._real else fault.stop, now + SHORTEST_NS)
+        is_moved = self._keeps_times and began - fault.start > SECOND
+        stop = max(began + fault.duration if self._real or is_moved else fault.stop, now + SHORTEST_NS)
         last = self._limit - MARGIN_NS - self._steps_ns(fault)
         return stop if math.isinf(last) else max(now, min(stop, int(last)))
 
@@ -265,14 +293,16 @@ class ScheduleGenerator:
         kind = FAULTS[fault.kind]
         if not kind.tried_again or attempts == kind.most_attempts:
             return False
+        if self._keeps_times and fault.duration and fault.id not in self._outages:
+            return when < fault.stop
         if fault.kind not in self._verified:
             return attempts < MAX_ATTEMPTS_UNVERIFIED
         return attempts < MAX_ATTEMPTS and (not fault.duration or when < fault.stop)
 
 
-def reserved_ns(kind: str, limit_ns: float) -> float:
-    """Return the time that a real run reserves to inject and undo a fault; less in a short run, so that all occur."""
-    return min(FAULTS[kind].real_ms * MILLISECOND, limit_ns / 2 - SHORTEST_NS)
+def _key(op: Op) -> tuple[str, object]:
+    """Return what the invocation and the completion of an operation of the nemesis have in common."""
+    return op.f, op.value.get("id") if isinstance(op.value, dict) else None
 
 
 def _is_stop(op: Op) -> bool:
@@ -286,39 +316,3 @@ def _takes_majority(fault: PlannedFault) -> bool:
 def _is_exclusive(op: Op) -> bool:
     fault = FAULTS.get(op.f)
     return isinstance(fault, InstantFault) and fault.exclusive
-
-
-class ClientRecovery:
-    """Tracks whether the clients have recovered from the last disruptive step of the nemesis.
-
-    A client thread has recovered with its first successful operation that began after that step.
-    """
-
-    def __init__(self) -> None:
-        self.count = 0  # of the client threads
-        self.disturbed_at = 0  # when the last disruptive step began or ended
-        self._began: dict[int, int] = {}  # the open operation of each thread
-        self._recovered: set[int] = set()
-
-    @property
-    def recovered(self) -> bool:
-        """Whether every client thread has had a successful operation since the last disruption."""
-        return len(self._recovered) >= self.count
-
-    @property
-    def most_recovered(self) -> bool:
-        """Whether at least half have. Under faults of requests and Raft messages, some client always waits."""
-        return 2 * len(self._recovered) >= self.count
-
-    def disturb(self, now: int) -> None:
-        """Mark all clients as not recovered, because a disruptive step began or ended."""
-        self.disturbed_at = now
-        self._recovered.clear()
-
-    def observe(self, op: Op, now: int) -> None:
-        """Record a client's operation. A success that began after the last disruption marks its thread as recovered."""
-        thread = int(op.process) % max(self.count, 1)
-        if op.type == INVOKE:
-            self._began[thread] = now
-        elif op.type == OK and self._began.get(thread, -1) >= self.disturbed_at:
-            self._recovered.add(thread)

@@ -155,9 +155,14 @@ def existing_nodes(names: Any, topology: Topology) -> list[str]:
         raise UsageError(f'on must name the target: a node such as "{example}", several in a list, or a role')
     for node in nodes:
         if node not in topology.servers:
-            aims = [aim for aim in get_args(Aim)[2:] if not why_no_target(aim, topology)]
-            roles = ", ".join([*aims, *_other_roles(topology)])
-            raise UsageError(f"no node or role {node!r}; nodes: {', '.join(topology.servers)}; roles: {roles}")
+            roles = [*(aim for aim in get_args(Aim)[2:] if not why_no_target(aim, topology)), *_other_roles(topology)]
+            known = f"nodes: {', '.join(topology.servers)}"
+            if node in roles and isinstance(names, str):
+                raise UsageError(f"this fault takes only nodes, and {node!r} is a role; {known}")
+            if node in roles:
+                remedy = f'give on = "{node}" a fault of its own at the same time'
+                raise UsageError(f"a list takes only nodes, and {node!r} is a role: {remedy}; {known}")
+            raise UsageError(f"no node or role {node!r}; {known}; roles: {', '.join(roles)}")
     return list(nodes)
 
 

@@ -73,6 +73,7 @@ class RunOptions:
             empty if ``driver`` or ``client_source`` alone chooses the library.
         faults: the faults to inject; None: they are drawn from the seed. Parameters that are missing in their plans
             get defaults.
+        keeps_times: whether a person has written ``faults``. They then keep their times, and each must be verified.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
     """
 
@@ -354,6 +355,7 @@ class RunOptions:
     docker: DockerOptions | None = None
     library: LibraryFacts | None = None
     faults: tuple[PlannedFault, ...] | None = None
+    keeps_times: bool = False
     operations: tuple[PlannedOp, ...] | None = None
 
     @property

@@ -173,7 +173,7 @@ async def interpret(
         streams: the random numbers of the generator.
         deadline_ns: the interpreter cancels a client operation after this time and records ``info`` with the error
             ``timeout``. Operations of the nemesis have no deadline.
-        nemesis_threads: how many operations the nemesis can carry out at a time. Open ones must differ in their ``f``.
+        nemesis_threads: how many operations the nemesis can carry out at a time. Open ones differ in ``f`` or ``id``.
         should_stop: called every 0.1 s. Once it returns True, no more operations start, and open ones have one second
             to finish.
         observe: called with each recorded operation.

@@ -43,6 +43,7 @@ from quorumquake.harness.features.store_limits import StoreLimits
 from quorumquake.harness.features.storm.feature import StormRanges
 from quorumquake.harness.features.table.feature import TableReads
 from quorumquake.harness.features.upgrade.feature import Upgrade
+from quorumquake.harness.features.written_faults import WrittenFaults
 from quorumquake.harness.recorded_check import AdvisoryCheck, RecordedCheck
 
 # The order decides the bytes of a seed, and the order of the verdicts: a later feature wraps the earlier ones.
@@ -82,6 +83,7 @@ FEATURES: list[type[Feature]] = [
     RequestTracing,
     MessageRecording,  # after the features that lower a safe point
     ExitWatch,
+    WrittenFaults,
     LibraryBlame,  # after the features that add verdicts
     BrokenRules,  # after LibraryBlame, whose excuses are for anomalies of the history
     Crowding,  # after all that add verdicts

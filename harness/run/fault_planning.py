@@ -274,8 +274,10 @@ def notes_on_faults(options: RunOptions, schedule: Schedule, topology: Topology)
     """Return a sentence for each value of a scenario's faults that the run limits, replaces or ignores."""
     if options.faults is None:
         return ()
-    is_shrunk = options.operations is not None
-    return tuple(scenario_notes(options.faults, schedule, topology, real=not options.simulated, is_shrunk=is_shrunk))
+    if options.keeps_times:
+        return tuple(scenario_notes(options.faults, schedule, topology, in_turn=options.is_guest))
+    may_wait = not options.simulated and options.operations is None
+    return tuple(scenario_notes(options.faults, schedule, topology, is_saved=True, may_wait=may_wait))
 
 
 def limit_to_hosts(options: RunOptions, schedule: Schedule, hosts: UserHosts, keys: Keyspace) -> Schedule:

@@ -101,6 +101,7 @@ class LiveRun:
                 clients=self._pool or facilities_of(cluster).service,
                 requests=self._pool.requests if self._pool else None,
                 others=nemesis_ops,
+                keeps_times=spec.keeps_times,
             )
 
     # The steps.

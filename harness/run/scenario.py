@@ -17,7 +17,7 @@ import msgspec
 from quorumquake.cluster.api import Locks, ReadFrom
 from quorumquake.harness.config.deployment import Deployment
 from quorumquake.harness.config.given_options import cluster_in, read_options
-from quorumquake.harness.config.option_types import DURATION, MOMENT, choice, whole_number
+from quorumquake.harness.config.option_types import DURATION, FLAG, MOMENT, choice, whole_number
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import MAPPING, public_value
 from quorumquake.harness.config.toml_file import read_toml, toml_value
@@ -31,6 +31,7 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.harness.run.plan import spec_of
+from quorumquake.harness.run.scenario_waits import HEADER, waits_lines, were_drawn
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS, names_of
@@ -60,7 +61,7 @@ _MODES: Final = {
     "read_from": choice(*get_args(ReadFrom)),
     "staleness_ms": whole_number(0),
 }
-_KEYS: Final = ("scenario", "recorded", "workload", "operations", "faults", MAPPING)  # besides the options
+_KEYS: Final = ("scenario", "recorded", "waits", "workload", "operations", "faults", MAPPING)  # besides the options
 
 
 class Recorded(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -113,9 +114,10 @@ def scenario_text(scenario: Scenario) -> str:
     """Return a scenario as the text of a TOML file."""
     spec = scenario.spec
     recorded = scenario.recorded
-    lines = ["# Repeat this run: quorumquake run --scenario FILE", f"scenario = {FORMAT}"]
+    lines = [HEADER, f"scenario = {FORMAT}"]
     if recorded is not None:
         lines.append(f"recorded = {toml_value(msgspec.to_builtins(recorded))}")
+    lines += waits_lines(spec, is_recorded=recorded is not None)
     lines += ["", f"workload = {toml_value(spec.workload)}"]
     for name, option in _OPTIONS.items():
         if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
@@ -195,13 +197,20 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
     recorded = _recorded(content, where)
     kinds = [fault.get("kind") for fault in _tables(content, "faults", where)]
     options["nemesis"] = names_of(kind for kind in kinds if isinstance(kind, str))
+    if "bug" in options and recorded:
+        options.setdefault("probes", False)  # its run had none, although a planted stall turns them on
     spec = spec_of(_workload(content, where), typed, options)
     operations = _tables(content, "operations", where) if "operations" in content else None
+    faults = _read_faults(_tables(content, "faults", where), spec.time_limit_ns, where)
+    is_saved = recorded is not None or were_drawn(faults, path, spec.time_limit_ns)
+    keeps_times = not FLAG.read(content.get("waits", is_saved), f"{where}waits") and bool(faults)
     return Scenario(
         dataclasses.replace(
             spec,
             mapping=spec.mapping or str(content.get(MAPPING, "")),
-            faults=_read_faults(_tables(content, "faults", where), spec.time_limit_ns, where),
+            faults=faults,
+            keeps_times=keeps_times,
+            extends=spec.extends and not keeps_times,  # it would add faults that nobody wrote
             operations=None if operations is None else _read_operations(operations, spec, where),
         ),
         recorded,

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.harness.core.interfaces import Context
-from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, Op
+from quorumquake.harness.core.op import FAIL, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.registry import FAULTS
@@ -189,16 +189,21 @@ def test_on_a_real_cluster_no_majority_stops_while_a_store_is_replaced(on, begin
     assert (done.index((begins_s, "start-stop")) > done.index((60, "stop-store-replacement"))) is (on != "one")
 
 
-def test_a_fault_keeps_its_time_beside_an_idle_client_only_if_it_does_not_await_the_clients():
-    def begins_in_time(awaits_clients):
+def test_a_drawn_fault_waits_for_a_busy_client_and_not_for_an_idle_one():
+    def begins_in_time(*entries, awaits_clients=True):
         generator = ScheduleGenerator(Schedule((PAUSE,), 60 * SECOND), real=True)
         generator.awaits_clients = awaits_clients
         for time in (ORIGIN, ORIGIN + PAUSE.start):
             op = generator.next(Context(time, (0, NEMESIS), {0: 0, NEMESIS: NEMESIS}, Streams(1)))
+            for second, entry_type in entries:
+                generator.update(Op(0, ORIGIN + second * SECOND, 0, entry_type, "read"))
         return op.time == time
 
-    assert begins_in_time(awaits_clients=False)
-    assert not begins_in_time(awaits_clients=True)
+    assert begins_in_time()
+    assert begins_in_time((0, INVOKE), (1, FAIL))
+    assert not begins_in_time((0, INVOKE), (5, FAIL))
+    assert not begins_in_time((0, INVOKE))
+    assert begins_in_time((0, INVOKE), awaits_clients=False)
 
 
 @pytest.mark.parametrize(
@@ -210,8 +215,9 @@ def test_an_aimed_fault_needs_half_the_clients_and_all_stores(beside, successes,
     generator = ScheduleGenerator(Schedule(faults, 60 * SECOND), real=True)
     threads = {thread: thread for thread in (0, 1, 2, 3, NEMESIS)}
     assert generator.next(Context(0, tuple(threads), threads, Streams(1))).f == beside
-    for process in range(successes):
+    for process in range(4):
         generator.update(Op(0, 1, process, INVOKE, "read"))
+    for process in range(successes):
         generator.update(Op(0, 2, process, OK, "read"))
     assert (generator.next(Context(SECOND, tuple(threads), threads, Streams(1))).f == "deaf-leader") is begins
 

@@ -133,7 +133,7 @@ class VariantScenarios:
         spec = dataclasses.replace(self._spec_of(variant), operations=original.operations)
         if keeps_times(original):
             faults = tuple(fault for fault in original.faults or () if fault.kind in variant.kinds)
-            plan = plan_run(dataclasses.replace(spec, faults=faults))
+            plan = plan_run(dataclasses.replace(spec, faults=faults, keeps_times=original.keeps_times))
             return scenario_of(plan.spec, plan.schedule)
         plan = plan_run(spec)
         return scenario_of(plan.spec, plan.schedule if spec.workload == STORM else _schedule_with(variant.kinds, plan))

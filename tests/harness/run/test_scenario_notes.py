@@ -99,7 +99,7 @@ def test_a_wrong_value_is_a_usage_error(dry_run, fault, words):
         ("kill", (3, 5), 'on = "region-leader", nodes = "kv2"', "takes kv1"),
         ("kill", (3, 5), 'on = "pds", nodes = ["kv2"]', "on is ignored"),
         ("kill", (3, 0.2), 'on = "kv1"', "raised to 1 s"),
-        ("kill", (50, 8), 'on = "kv1"', "undone from 55 s"),
+        ("kill", (50, 8), 'on = "kv1"', None),
         ("kill", (50, 10), 'on = "kv1"', None),
         ("partition", (3, 5), 'shape = "halves", on = ["kv1"], nodes = ["kv2"]', "on is ignored"),
         ("rolling-restart", (3, 0), 'on = "pd-leader"', "takes pd1"),
@@ -120,7 +120,7 @@ def test_a_wrong_value_is_a_usage_error(dry_run, fault, words):
 def test_each_changed_value_has_one_note(kind, times, plan, words):
     start, duration = (round(time * SECOND) for time in times)
     faults = [PlannedFault(1, kind, start, duration, tomllib.loads(f"plan = {{ {plan} }}")["plan"])]
-    notes = scenario_notes(faults, complete_schedule(faults, TOPOLOGY, 60 * SECOND), TOPOLOGY, real=True)
+    notes = scenario_notes(faults, complete_schedule(faults, TOPOLOGY, 60 * SECOND), TOPOLOGY)
     assert [words in note for note in notes] == [True] if words else not notes, notes
 
 
@@ -135,7 +135,9 @@ def test_a_drawn_schedule_repeats_without_notes(tmp_path_factory, seed, kinds, l
     scenario = read_scenario(file, {})
     written = scenario.spec.faults
     assert not scenario.notes
-    assert not scenario_notes(written, complete_schedule(written, TOPOLOGY, limit_ns), TOPOLOGY, real=True)
+    assert not scenario.spec.keeps_times
+    completed = complete_schedule(written, TOPOLOGY, limit_ns)
+    assert not scenario_notes(written, completed, TOPOLOGY, is_saved=True, may_wait=True)
 
 
 @pytest.mark.long

@@ -1,0 +1,144 @@
+"""Written faults keep their times and must be verified. A saved scenario repeats its run with the waits."""
+
+import dataclasses
+from pathlib import Path
+
+import pytest
+
+from quorumquake.harness.campaigns.shrink import simulate_and_judge
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import Context
+from quorumquake.harness.core.op import INVOKE, NEMESIS, Op
+from quorumquake.harness.core.planned import PlannedFault
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
+from quorumquake.nemesis.schedule import Schedule
+from quorumquake.nemesis.schedule_generator import ScheduleGenerator
+
+COMPAT = Path(__file__).parents[2] / "compat" / "files"
+KILL = '{ at = "1s", for = "2s", kind = "kill", on = "kv1" }'
+
+
+@pytest.fixture
+def written(tmp_path, monkeypatch):
+    """Return a function that makes the spec of a scenario with these faults and top lines."""
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+
+    def read(*faults, top="", limit="4s"):
+        file = tmp_path / "written.toml"
+        options = f'workload = "bank"\nseed = 1\nrate = 30\ntime-limit = "{limit}"'
+        file.write_text(f"scenario = 1\n{top}\n{options}\nfaults = [{', '.join(faults)}]\n")
+        return read_scenario(file, {}).spec
+
+    with without_engine(lambda _: None):
+        yield read
+
+
+def steps_on_a_stuck_cluster(faults, took_s):
+    """Return the second in which each step begins, if no client ever succeeds and each step takes this long."""
+    planned = [PlannedFault(0, kind, at * SECOND, lasts * SECOND, {"on": "one"}) for kind, at, lasts in faults]
+    generator = ScheduleGenerator(Schedule.of(planned, 75 * SECOND), real=True, keeps_times=True)
+    threads = {0: 0, NEMESIS: NEMESIS}
+    begun = []
+    for now in range(0, 75 * SECOND, SECOND // 10):
+        for op in begun:
+            if op.time + took_s * SECOND == now:
+                generator.update(op.replace(time=now, value={**op.value, "evidence": {"verified": True}}))
+        op = generator.next(Context(now, (NEMESIS,), threads, Streams(1)))
+        generator.update(Op(0, now, 0, INVOKE, "read"))
+        if isinstance(op, Op) and op.time <= now:
+            begun.append(op)
+    return [(op.time // SECOND, op.f) for op in begun]
+
+
+@pytest.mark.parametrize(
+    ("faults", "starts", "stops"),
+    [
+        ([("kill", 5, 30), ("kill", 36, 25)], [5, 36], [35, 61]),
+        ([("stop", 5, 30), ("stop", 5, 31)], [5, 5], [35, 36]),
+        ([("rolling-restart", 5, 0), ("kill", 6, 9), ("deaf-leader", 7, 0)], [5, 6, 7], [15]),
+        ([("kill", 68, 6)], [68], [74]),
+    ],
+)
+def test_written_faults_keep_their_times_on_a_real_cluster(faults, starts, stops):
+    steps = steps_on_a_stuck_cluster(faults, took_s=4)
+    assert [second for second, f in steps if not f.startswith("stop-")] == starts
+    assert [second for second, f in steps if f.startswith("stop-")] == stops
+
+
+def test_a_run_is_unknown_if_one_written_fault_is_missing(written):
+    everywhere = '{ at = "0.5s", for = "3s", kind = "kill", on = "all" }'
+    results, history = simulate_and_judge(written(everywhere, KILL))
+    assert [fault.verified for fault in faults_of(history)] == [True, False]
+    assert (results.valid, results.exit_code) == ("unknown", 3)
+    assert [each.note.partition(":")[0] for each in results.verdicts if each.checker == "scenario"] == [
+        "fault 2 (kill at 1.000 s) was not verified"
+    ]
+
+
+def test_a_written_fault_that_came_late_is_named(written):
+    before = '{ at = "1s", for = "1.5s", kind = "kill", on = "all" }'
+    results, _ = simulate_and_judge(
+        written(before, '{ at = "1.5s", for = "4s", kind = "pause", on = "kv1" }', limit="6s")
+    )
+    assert "fault 2 (pause at 1.500 s) began 2.0 s late" in results.warnings
+    assert "scenario" not in [each.checker for each in results.verdicts]
+
+
+@pytest.mark.parametrize(
+    ("top", "fault", "keeps_times"),
+    [
+        ("", KILL, True),
+        ("waits = true", KILL, False),
+        ('recorded = { by = "0.6.0" }', KILL, False),
+        ('recorded = { by = "0.6.0" }\nwaits = false', KILL, True),
+        ("", KILL.replace('"1s"', '"1.234567891s"'), False),
+    ],
+)
+def test_a_scenario_keeps_its_kind_when_it_is_saved_again(written, tmp_path, top, fault, keeps_times):
+    plan = plan_run(written(fault, top=top))
+    write_scenario(tmp_path / "saved.toml", scenario_of(plan.spec, plan.schedule))
+    assert plan.spec.keeps_times is read_scenario(tmp_path / "saved.toml", {}).spec.keeps_times is keeps_times
+
+
+def test_drawn_faults_wait_also_if_an_earlier_release_saved_them(written, tmp_path):
+    del written
+    assert not read_scenario(COMPAT / "dea329fd" / "deep-scenario.toml", {}).spec.keeps_times
+    plan = plan_run(make_spec("bank", nemesis="stale-lease", seed=1))
+    file = tmp_path / "saved.toml"
+    write_scenario(file, scenario_of(plan.spec, plan.schedule))
+    file.write_text(file.read_text().replace("waits = true\n", ""))
+    assert not read_scenario(file, {}).spec.keeps_times
+
+
+def test_the_plan_says_that_a_fault_in_a_saved_scenario_may_wait(written):
+    spec = written(KILL, top='cluster = "docker"\nclient = "client-go"\nrecorded = { by = "0.6.0" }')
+    assert ["waits = false" in note for note in plan_run(spec).notes] == [True]
+    assert not plan_run(dataclasses.replace(spec, keeps_times=True)).notes
+
+
+def test_the_plan_says_where_an_outage_moves_a_fault(written):
+    outage = '{ at = "20s", for = "80s", kind = "outage-kill", on = "kv1" }'
+    pauses = [f'{{ at = "{at}s", for = "15s", kind = "pause", on = "kv2" }}' for at in (1, 30, 101)]
+    notes = plan_run(written(outage, *pauses, top="deep = true", limit="120s")).notes
+    assert len(notes) == 2, notes
+    assert "fault 1, which ends early" in notes[0]
+    assert "fault 3, which moves to 100 s" in notes[1]
+
+
+@pytest.mark.parametrize(
+    ("fault", "words"),
+    [
+        ('kind = "kill", on = ["pd-leader", "kv2"]', "a list takes only nodes"),
+        ('kind = "partition", on = "stores", shape = "from-stores"', "cuts no link"),
+        ('kind = "partition", on = "all"', "cuts no link"),
+        ('kind = "partition", on = ["kv1", "kv2"], shape = "ring"', "cuts no link"),
+    ],
+)
+def test_impossible_targets_are_refused_before_the_run(written, fault, words):
+    with pytest.raises(UsageError, match=words):
+        plan_run(written(f'{{ at = "1s", for = "2s", {fault} }}'))
