@@ -132,7 +132,7 @@ def test_a_schedule_written_by_hand_needs_only_what_matters(tmp_path, capsys):
         ),
         ('time-limit = "30s"', 'time-limit = "12s"', "fault 1 (kill at 5.000 s): it ends at 13.000 s, but the time"),
         ("at = 5\n", "", "fault 1: at is missing"),
-        ("at = 5\n", 'at = "soon"\n', "fault 1: at must be a time such as 0, 12.5s or 2m, not 'soon'"),
+        ("at = 5\n", 'at = "soon"\n', "fault 1: at must be a time such as 0, 12.5s or 2m (at most 30d), not 'soon'"),
         ('kind = "pause"', 'kind = "paus"', "fault 2: unknown kind 'paus'; did you mean 'pause'?"),
         (
             'kind = "pause"',
