@@ -55,6 +55,7 @@ _NOT_IN_FILE: Final = (
     "no-keep-data",
 )
 _OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE}
+_REQUIRED: Final = ("backups", "record-messages", "upgrade-to")  # a run without them would not test what is asked
 _MODES: Final = {
     "locks": choice(*get_args(Locks)),
     "commit": choice(*MIXED_COMMITS),
@@ -255,6 +256,9 @@ def _recorded(content: Mapping[str, Any], where: str) -> Recorded | None:
 def _for_cluster(options: dict[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:
     """Adapt the options of a file to the cluster that the command line asks for."""
     cluster = cluster_in({**options, **typed})
+    for name in _REQUIRED:
+        if options.get(name) and not _OPTIONS[name].applies(cluster):
+            raise UsageError(f"{name} in the scenario needs {_OPTIONS[name].needs}: add that, or remove {name}")
     stores = options.get("nodes", options.get("kv"))
     adapted = {name: value for name, value in options.items() if _OPTIONS[name].applies(cluster)}
     if stores is not None:  # the faults may name any of them

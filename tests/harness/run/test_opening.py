@@ -6,9 +6,13 @@ import shlex
 import pytest
 
 from quorumquake.cluster import tikv_in_docker
+from quorumquake.harness.campaigns.shrink import simulate_and_judge
+from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.features.settling.feature import Settling
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.registry import FAULTS
 
 THREE = {"partition", "kill", "clock-skew"}
@@ -74,3 +78,27 @@ def test_the_simulation_has_probes_for_a_bug_that_only_they_see():
     assert make_spec("bank", bug="leaked-latch", nemesis="partition").probes
     assert not make_spec("bank", bug="skip-write-conflict").probes
     assert not make_spec("bank").probes
+
+
+@pytest.mark.parametrize(
+    ("options", "has_probes"),
+    [({}, True), ({"nemesis": "none"}, True), ({"nemesis": "stale-lease"}, False), ({"version": "v6.5.0"}, False)],
+)
+def test_new_servers_are_probed_if_they_must_recover(options, has_probes, monkeypatch):
+    monkeypatch.setattr(Settling, "_prepare", lambda _: True)
+    (settling,) = (each for each in features_of(spec_in_docker(**options)).each if isinstance(each, Settling))
+    assert settling.join() is has_probes
+
+
+@pytest.mark.parametrize(("is_named", "valid"), [(False, True), (True, "unknown")])
+def test_probes_that_fail_make_a_run_unknown_only_if_the_user_named_them(is_named, valid, monkeypatch):
+    """The simulation stands in for Docker, where alone a run has probes by default."""
+
+    async def fail(*_):
+        raise EnvironmentFailure("PD has not answered")
+
+    monkeypatch.setattr(Settling, "applies", staticmethod(lambda _: True))
+    monkeypatch.setattr(Settling, "_open_probes", fail)
+    results, _ = simulate_and_judge(make_spec("bank", nemesis="none", time_limit=2, seed=1, probes=is_named))
+    assert results.valid == valid
+    assert any("PD has not answered" in each for each in results.warnings) is not is_named

@@ -142,3 +142,9 @@ def test_the_plan_says_where_an_outage_moves_a_fault(written):
 def test_impossible_targets_are_refused_before_the_run(written, fault, words):
     with pytest.raises(UsageError, match=words):
         plan_run(written(f'{{ at = "1s", for = "2s", {fault} }}'))
+
+
+@pytest.mark.parametrize("line", ["backups = true", "record-messages = true", 'upgrade-to = "v8.5.8"'])
+def test_a_check_in_a_scenario_is_not_dropped_on_a_cluster_that_lacks_it(written, line):
+    with pytest.raises(UsageError, match="needs --cluster docker"):
+        written(KILL, top=line)

@@ -37,7 +37,9 @@ def _disks():
 
 def scenario(shell, workload, limit_s, *faults):
     """Write a scenario; return the words that run it."""
-    text = f'scenario = 1\nworkload = "{workload}"\ncluster = "docker"\ntime-limit = "{limit_s}s"\nfaults = [\n'
+    text = (
+        f'scenario = 1\nworkload = "{workload}"\ncluster = "docker"\ntime-limit = {limit_s}\nwaits = true\nfaults = [\n'
+    )
     (shell.folder / "faults.toml").write_text(text + "".join(f"  {{ {fault} }},\n" for fault in faults) + "]\n")
     return "run", "--scenario", "faults.toml", "--client", "client-go", *shell.images
 

@@ -22,6 +22,7 @@ ROUND = """
   {{ at = "{0}s", kind = "raft-partition", when = "heartbeat-response", links = ["sender>*"] }},"""
 SCENARIO = f"""
 scenario = 1
+waits = true
 workload = "register"
 cluster = "docker"
 client = "client-go"

@@ -33,7 +33,7 @@ one_engine = pytest.mark.xdist_group("remote-engine")
 SCENARIO = """
 scenario = 1
 workload = "bank"
-time-limit = "36s"  # a fault does not start in the last 6 s, and may wait as long for the clients
+time-limit = "36s"
 faults = [  # late, so that enough operations succeed before them
   { at = "12s", for = "2s", kind = "partition", on = "kv1" },
   { at = "15s", for = "2s", kind = "pause", on = "kv2" },

@@ -23,7 +23,7 @@ STORES = [f"basic-tikv-{number}" for number in range(3)]
 
 def scenario(site, *faults, limit_s):
     """Return the options for faults of the first store, each with its kind, start and duration."""
-    text = f'scenario = 1\nworkload = "bank"\ntime-limit = {limit_s}\n'
+    text = f'scenario = 1\nwaits = true\nworkload = "bank"\ntime-limit = {limit_s}\n'
     for kind, start, duration in faults:
         shape = 'shape = "alone"\n' if kind == "partition" else ""
         text += f'[[faults]]\nkind = "{kind}"\nat = "{start}s"\nfor = "{duration}s"\non = "{STORES[0]}"\n{shape}'
