@@ -8,6 +8,7 @@ from typing import Final, Protocol, runtime_checkable
 
 import msgspec
 
+from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 COMMAND_S: Final = 5.0  # the longest that a command may take; usually it takes a few milliseconds
@@ -24,8 +25,8 @@ class CommandResult(msgspec.Struct, frozen=True):
 
     @property
     def complaint(self) -> str:
-        """The last line of the command's output, for an error message."""
-        lines = [line.strip() for line in (self.err or self.out).splitlines() if line.strip()]
+        """The last line of the command's output, for an error message. A user's command may print a credential."""
+        lines = [line.strip() for line in without_secrets(self.err or self.out).splitlines() if line.strip()]
         return lines[-1].removeprefix("Error: ").rstrip(".") if lines else f"exit code {self.status}"
 
 

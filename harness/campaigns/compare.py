@@ -184,7 +184,7 @@ def _test_of(spec: RunSpec, *, names_upgrade: bool) -> str:
     """Name the test: the workload with the options that were changed, the faults, and whether there was an upgrade."""
     usual = {option.name: option.default for option in workload_class(spec.workload).OPTIONS}
     changed = {name: value for name, value in spec.workload_options.items() if value != usual.get(name)}
-    changed = public_value("workload-opt", changed, harmless_options(spec.workload))
+    changed = public_value("workload-opt", changed, harmless_options(spec.workload, spec.workload_options))
     options = [f"{name}={value}" for name, value in changed.items() if "\n" not in str(value)]  # not whole files
     upgrade = "; upgrade" if len(spec.releases) > 1 and names_upgrade else ""
     faults = expand([*spec.nemesis, *spec.left_out], {}) if spec.left_out else spec.nemesis  # whatever the seed chose

@@ -120,9 +120,10 @@ def scenario_text(scenario: Scenario) -> str:
         lines.append(f"recorded = {toml_value(msgspec.to_builtins(recorded))}")
     lines += waits_lines(spec, is_recorded=recorded is not None)
     lines += ["", f"workload = {toml_value(spec.workload)}"]
+    harmless = harmless_options(spec.workload, spec.workload_options)
     for name, option in _OPTIONS.items():
         if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
-            value = public_value(name, getattr(holder, option.field), harmless_options(spec.workload))
+            value = public_value(name, getattr(holder, option.field), harmless)
             if isinstance(value, Deployment):
                 lines += _deployment_lines(value)
             elif value is not None and value is not False and value not in ("", {}):

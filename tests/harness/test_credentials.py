@@ -52,6 +52,16 @@ request = "GET /balances?k={MARK}"
 balances = "accounts"
 snapshot = true
 """
+HOSTS = f"""
+[faults.sound]
+start = "echo {MARK}"
+verify = "echo {MARK}"
+stop = "echo {MARK}"
+[faults.failing]
+start = "echo refused: token={MARK}; false"
+verify = "true"
+stop = "true"
+"""
 SETTINGS = f"""
 # the old password was {MARK}
 [metric]
@@ -158,6 +168,11 @@ def use_services(session, service, closed):
     remote = session.run("remote", "run", "http", "--config", config, *SHORT)
     assert "--target" in session.refused("replay", remote)
     session.run("remote", "replay", remote, "--target", url, "--format", "json")
+    hosts = ("--hosts", session.file("hosts.toml", HOSTS), "--nemesis", "sound,failing", "--nemesis-interval", "1s")
+    faulty = session.run(
+        "hosts", "run", "http", "--config", config, *hosts, "--time-limit", "12", "--seed", "1", codes=(0, 3, 4)
+    )
+    assert "fault failing fails" in (faulty / "history.jsonl").read_text()
     session.refused("run", "http", "--target", f"http://{MARK}@{closed}", "--mapping", mapping)
     session.refused("run", "http", "--target", f"http://{closed}/?k={MARK}", "--mapping", mapping)
     wrong = session.file("wrong.toml", MAPPING.replace('balances = "accounts"', 'balances = "other"'))
@@ -174,7 +189,8 @@ def use_services(session, service, closed):
     moved.rename(mapping)
     options = f'cluster = "sim"\ntime-limit = 2\nnemesis = "none"\nmapping = "{mapping}"\ntarget = "{SIMULATED[1]}"'
     gate = session.file("gate.toml", f'workloads = ["http"]\nseeds = "1"\n[options]\n{options}\ntrace-url = "{traces}"')
-    session.run("gate", "gate", gate, "--junit", session.made / "gate.xml")
+    session.call("gate", gate, "--dry-run")
+    session.run("gate", "gate", gate, "--format", "json", "--junit", session.made / "gate.xml")
     return run
 
 
@@ -219,8 +235,11 @@ def use_addresses(session, closed):
     session.refused("run", "bank", "--cluster", f"pd://{closed}", f"--key={PRIVATE_KEY}")
     key = session.file("key.pem", PRIVATE_KEY)
     session.refused("run", "bank", "--cluster", f"pd://{closed}", "--cacert", key, "--cert", key, "--key", key)
-    hosts = session.file("hosts.toml", f'[[node]]\nname = "a"\nrole = "tikv"\nreach = "ssh://me:{MARK}@{closed}"\n')
-    session.refused("run", "bank", "--cluster", f"pd://{closed}", "--hosts", hosts, "--nemesis", "kill")
+    node = f'role = "tikv"\naddress = "127.0.0.1"\nports = [1]\nunit = "tikv"\nreach = "ssh://me:{MARK}@{closed}"'
+    hosts = session.file("hosts.toml", f"[nodes.kv1]\n{node}")
+    assert "reach" in session.refused(
+        "run", "bank", "--cluster", f"pd://{closed}", "--hosts", hosts, "--nemesis", "kill"
+    )
     session.refused("run", "bank", "--cluster", f"pd://{closed}", "--driver", f"false -p {MARK} --login={MARK} {MARK}")
 
 
@@ -277,9 +296,14 @@ def test_a_command_keeps_only_what_is_no_credential(command, public):
     assert public_command(command) == public_command(public) == public
 
 
+def test_a_workload_keeps_its_defaults_and_its_own_words():
+    plan = plan_run(make_spec(OWN_WORKLOAD, {"ledger": "REMOVED"}))
+    assert 'password = "none", ledger = "REMOVED"' in scenario_text(scenario_of(plan.spec, plan.schedule))
+
+
 def test_a_search_continues_with_the_credentials_that_are_given_again(tmp_path):
     given = {"workload-opt": {"password": MARK}}
     write_tally(tmp_path, RoundsTally(1, None, given))
-    assert continued(tmp_path, RoundsTally, FIXED_IN_ROUNDS, given).given == given
+    assert continued(tmp_path, RoundsTally, FIXED_IN_ROUNDS, given).given["workload-opt"] == {"password": MARK}
     with pytest.raises(UsageError, match="--workload-opt"):
         continued(tmp_path, RoundsTally, FIXED_IN_ROUNDS, {})

@@ -111,9 +111,9 @@ def workload_options(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
     return options
 
 
-def harmless_options(name: str) -> list[str]:
-    """Return the options of a workload that take only one of several words, and so hold no credential."""
-    return [option.name for option in workload_class(name).OPTIONS if option.choices]
+def harmless_options(name: str, values: Mapping[str, Any]) -> list[str]:
+    """Return the options of a workload that hold no credential, because their values come from its source."""
+    return [each.name for each in workload_class(name).OPTIONS if each.choices or values.get(each.name) == each.default]
 
 
 def options_in_file(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
