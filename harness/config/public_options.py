@@ -27,7 +27,7 @@ def public_value(name: str, value: Any, harmless: Collection[str] = ()) -> Any:
 
     ``harmless`` names the options of the workload that hold none, whatever their names suggest.
     """
-    name = name.replace("_", "-")
+    name = name.removeprefix("--").replace("_", "-")
     if name in _OF_WORKLOAD and isinstance(value, Mapping):
         return {key: each if key in harmless else _of_workload(key, each) for key, each in value.items()}
     return _PUBLIC_FORMS[name](value) if name in _PUBLIC_FORMS and isinstance(value, str) else value
@@ -42,7 +42,7 @@ def public_spec(content: Mapping[str, Any], harmless: Collection[str] = ()) -> d
     """Return the content of ``spec.json`` without credentials. Releases before 0.7.0 have stored them."""
     public = public_options(content, harmless)
     if isinstance(command := content.get("command"), str):
-        public["command"] = _public_command_line(command, harmless)
+        public["command"] = public_command_line(command, harmless)
     if "description" in content:
         public["description"] = without_secrets(content["description"])
     return public
@@ -56,7 +56,7 @@ def _of_workload(name: str, value: Any) -> Any:
     return REMOVED if is_secret_name(name) else without_secrets(value)
 
 
-def _public_command_line(command: str, harmless: Collection[str]) -> str:
+def public_command_line(command: str, harmless: Collection[str] = ()) -> str:
     """Return a command of quorumquake with the public values of its options."""
     try:
         words = shlex.split(command)
@@ -69,5 +69,5 @@ def _public_command_line(command: str, harmless: Collection[str]) -> str:
             name, _, text = value.partition("=")
             public[place + 1] = value if name in harmless else f"{name}={_of_workload(name, text)}"
         elif option.startswith("--"):
-            public[place + 1] = public_value(option.removeprefix("--"), value)
+            public[place + 1] = public_value(option, value)
     return command if public == words else shlex.join(public)

@@ -17,6 +17,7 @@ from quorumquake.harness.campaigns.tally import followed
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.check.findings import reported_findings
 from quorumquake.harness.check.stored_run import read_results, read_spec
+from quorumquake.harness.config.public_options import public_options
 from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -91,7 +92,10 @@ def _read_stored(folder: Path) -> DrillResult:
         return replace(planned_result(specs, folder / REPORT, {}, 0), has_ended=False)
     if not stored.repeats or any(row.failure not in FAILURES for row in stored.rows):
         raise UsageError(f"{folder / DRILL_RESULT} is damaged, or from a newer version of quorumquake")
-    return replace(stored, folder=str(folder), page=str(folder / REPORT))  # the folder may have moved
+    settings = public_options(stored.settings)  # releases before 0.7.0 have stored all of --driver
+    return replace(
+        stored, settings=settings, folder=str(folder), page=str(folder / REPORT)
+    )  # the folder may have moved
 
 
 def _parts_in(stored: DrillResult) -> list[list[str]]:

@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from quorumquake.harness.campaigns.tally import Count, Tally
+from quorumquake.harness.config.public_options import public_command_line
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.history.run_folder import REPORT, SCENARIO
 from quorumquake.harness.outcomes.simulated import SearchSummary
@@ -50,6 +51,7 @@ class SimulatedTally(Tally, kw_only=True):
         """Let the summary name its files as they are reached from here, given the search's ``folder``."""
         self.summary.folder = str(folder)
         for finding in self.summary.findings:
+            finding.command = public_command_line(finding.command)  # releases before 0.7.0 have stored credentials
             if (kept := self.smallest.get(finding.name)) and kept.folder:
                 path = Path(os.path.normpath(folder / kept.folder))
                 finding.report = str(path / REPORT)
