@@ -10,7 +10,9 @@ from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.run.binaries import with_images
 from quorumquake.reports.bug_report.steps import program_notes
-from tests.support.docker.shell import SMALLEST
+from tests.support.docker.shell import SMALLEST, cleaning
+
+pytestmark = cleaning  # `cluster clean` removes the images of binaries
 
 
 @pytest.fixture
