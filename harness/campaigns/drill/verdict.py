@@ -37,7 +37,9 @@ def verdict_of_drill(drill: DrillResult, shortfall: str, *, is_interrupted: bool
         words = f"Unknown{where}: {'; '.join(gaps)}"
     else:
         words = _of_runs([each for each in drill.repeats if each.code == of_runs], len(drill.repeats), where)
-    return code, "; ".join(filter(None, (words, loss_phrase(drill.repeats))))
+    first, *others = (run for each in drill.repeats for run in each.runs)
+    names_loss = not others and words == first.headline and any(map(is_permitted_loss, first.assumed))
+    return code, "; ".join(filter(None, (words, "" if names_loss else loss_phrase(drill.repeats))))
 
 
 def _gap(drill: DrillResult) -> str:
@@ -67,9 +69,15 @@ def loss_phrase(repeats: Sequence[Repeat]) -> str:
     rows = [row for each in repeats if each.table for row in each.table.rows]
     torn = sum(row.aftermath.torn.count for row in rows if row.aftermath and row.aftermath.torn)
     phrases = [f"{count(number, 'transfer')} {how}" for number, how in ((lost, "lost"), (torn, "torn")) if number]
-    in_disasters = sum(row.lost.count for row in rows if row.aftermath and row.lost)
-    is_permitted = in_disasters == lost and all(each.code == ExitCode.VALID and not each.anomalies for each in repeats)
+    is_permitted = lost > 0 and all(map(_are_losses_permitted, repeats))
     return listed(phrases) + (", which TiKV permits" if is_permitted else "") if phrases else ""
+
+
+def _are_losses_permitted(repeat: Repeat) -> bool:
+    """Return whether each loss of a repeat is that of a disaster whose run calls it permitted."""
+    rows = repeat.table.rows if repeat.table else []
+    losses = [row.lost.count for row in rows if row.lost and row.lost.count]
+    return sum(losses) == known_losses([repeat]).count and len(losses) <= sum(map(is_permitted_loss, repeat.assumed))
 
 
 def _achieved(drill: DrillResult) -> str:

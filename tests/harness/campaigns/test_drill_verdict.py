@@ -10,6 +10,7 @@ from quorumquake.harness.campaigns.drill.parts import joined
 from quorumquake.harness.campaigns.drill.plan import as_outcome
 from quorumquake.harness.core.drill_table import Down, Seconds, Service
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.losses import PERMITTED
 from quorumquake.harness.outcomes.drill import Figure
 from quorumquake.reports.ci_output import junit
 from tests.harness.campaigns.drill_cases import SKIPPED, SPOILT, drill, repeat, row
@@ -170,3 +171,10 @@ def test_payments_that_the_harness_began_late_break_no_limit_of_theirs():
     late = row(remarks=["The harness was a limit: 7 payments began late or never, although clients were free."])
     result = drill(repeat(late), limits=["failed < 5%", "slow < 100ms", "down < 5s"])
     assert [each.verdict for each in result.limits] == ["unknown", "unknown", "broken"]
+
+
+def test_a_loss_is_called_permitted_once_and_only_if_its_run_says_so():
+    accepted = repeat(row("majority-lost", lost=30), lost=30)
+    permitted = drill(replace(accepted, assumed=[f"30 acknowledged transfers lost{PERMITTED}"]))
+    assert (permitted.code, permitted.headline.count("30"), permitted.headline.count("permits")) == (0, 1, 1)
+    assert "permits" not in drill(accepted).headline
