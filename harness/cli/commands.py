@@ -51,7 +51,7 @@ from quorumquake.harness.features.catalogue import FEATURES, options_that_fail
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
-from quorumquake.harness.outcomes.drill import DRILL_RESULT
+from quorumquake.harness.outcomes.drill import DRILL_RESULT, is_drill_folder
 from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.credentials import with_typed_credentials
@@ -244,7 +244,7 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
 def _report_campaign(path: Path, typed: Mapping[str, Any]) -> Path | None:
     """Write the page of the search or the drill at ``path``, and return where it is; None if there is neither."""
     search = search_folder_at(path)
-    if not search and path.name != DRILL_RESULT and not (path / DRILL_RESULT).is_file():
+    if not search and path.name != DRILL_RESULT and not is_drill_folder(path):
         return None
     if typed:
         what = "a search" if search else "a drill"

@@ -12,6 +12,7 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -45,6 +46,7 @@ from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, lon
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.outcomes.drill import is_drill_folder
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
 from quorumquake.harness.system.tuning import keep_freed_memory
@@ -52,6 +54,7 @@ from quorumquake.reports.console import say, show
 from quorumquake.reports.results_json import results_json
 from quorumquake.reports.terminal import file_text
 
+_DRILLS: Final = "campaigns.drill.checking"
 FILES: Final = "cli.file_commands"  # loaded by name, because it imports the readers of other tools' histories
 
 Options = TypeVar("Options", bound=HistoryOptions)
@@ -89,7 +92,15 @@ def check(targets: Sequence[str], typed: dict[str, Any]) -> ExitCode:
     codes: list[ExitCode] = []
     with interrupt_on(signal.SIGTERM):
         for number, target in enumerate(targets, start=1):
+            if is_drill_folder(path := Path(target)):
+                check_runs = partial(check, typed=typed)
+                codes.append(load(_DRILLS).check_drill(path, check_runs, as_text=options.format != "json"))
+                if codes[-1] == ExitCode.INTERRUPTED:
+                    break
+                continue
             outcome, ended = _check_limited(target, options)
+            if in_run_folder(path) and is_drill_folder(drill := RunFolder.open(path).path.parent.parent):
+                load(_DRILLS).update_drill(drill)
             if outcome.error:
                 say(outcome.error)
             if outcome.output:

@@ -150,7 +150,12 @@ def _stored_outcome(run: RunFolder) -> RunOutcome | None:
 def write_drill_report(path: Path) -> Path:
     """Write the result and the page of the drill at ``path`` again, and return where the page is."""
     result = read_drill(path)
+    write_drill(result)
+    return Path(result.page)
+
+
+def write_drill(result: DrillResult) -> None:
+    """Write the page of a drill and, unless it is only one run, ``drill.json``. Raises EnvironmentFailure."""
     if is_drill_folder(Path(result.folder)):
         RunFolder.write_json(Path(result.folder, DRILL_RESULT), result)
     write_drill_page(result, Path(result.page))
-    return Path(result.page)

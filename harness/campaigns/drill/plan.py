@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.drill.folder import runs_in
+from quorumquake.harness.campaigns.drill.folder import runs_in, write_drill
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.parts import parts_of
 from quorumquake.harness.campaigns.drill.result import planned_result, repeat_of, settings_in_files, with_runs
@@ -25,7 +25,6 @@ from quorumquake.harness.outcomes.drill import DRILL_RESULT, WORKLOAD, DrillResu
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.nemesis.registry import ALL
-from quorumquake.reports.drill.page import write_drill_page
 
 
 class PlannedDrill:
@@ -85,12 +84,7 @@ class PlannedDrill:
     def conclude(self, outcomes: Mapping[str, RunOutcome], *, has_ended: bool = True) -> DrillResult:
         """Judge the repeats that are among these outcomes, and write ``drill.json`` and the page."""
         result = self._result(outcomes, has_ended=has_ended)
-
-        def write() -> None:
-            RunFolder.write_json(self._folder / DRILL_RESULT, result)
-            write_drill_page(result, Path(result.page))
-
-        return replace(result, code=try_writing(write, result.code))
+        return replace(result, code=try_writing(lambda: write_drill(result), result.code))
 
     def _result(self, outcomes: Mapping[str, RunOutcome], *, has_ended: bool) -> DrillResult:
         plan = planned_result(self.parts, self._folder / REPORT, self._of_files, self.repeats)

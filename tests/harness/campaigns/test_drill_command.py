@@ -155,6 +155,7 @@ def test_a_gate_keeps_its_budget_and_its_own_limits_apart_from_the_drill(tmp_pat
     }
 
 
+@pytest.mark.long
 def test_a_dry_run_promises_no_time_for_a_preload(capsys):
     words = ["--cluster", "docker", "--client", "client-go", "--only", "pd-dies", "--preload", "1T,20000-regions"]
     assert invoke(["drill", "--dry-run", *words]) == ExitCode.VALID
@@ -177,3 +178,18 @@ def test_no_run_follows_a_dead_baseline(tmp_path, monkeypatch):
     planned.open_folder()
     command._run_in_turn(planned)
     assert len(begun) == 1
+
+
+@pytest.mark.long
+def test_check_takes_a_drill_and_updates_it_after_a_run_has_changed(tmp_path):
+    assert quorumquake("drill", *SHORT, "--seed", 5, cwd=tmp_path).returncode == ExitCode.VALID
+    folder = tmp_path / "runs/drill/latest"
+    checked = quorumquake("check", folder)
+    assert checked.returncode == ExitCode.VALID, checked.stderr
+    assert "store-dies" in checked.stdout
+    run = folder / "payments/latest"
+    (run / "drill.jsonl").write_text("damaged\n")
+    (run / "results.json").unlink()
+    assert quorumquake("check", run).returncode == ExitCode.UNKNOWN
+    assert json.loads((folder / "drill.json").read_text())["code"] == ExitCode.UNKNOWN
+    assert "No acknowledged payment was lost" not in (folder / "report.html").read_text()
