@@ -24,7 +24,7 @@ from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.gate import gates_below
 from quorumquake.reports.explorer.embed import inline_script
 from quorumquake.reports.html import render_page
-from quorumquake.reports.index_campaigns import apply_gates, drill_row, fuzz_row
+from quorumquake.reports.index_campaigns import apply_gates, fuzz_row
 from quorumquake.reports.index_rows import VERDICTS, IndexRow, read_for_index, run_row
 from quorumquake.reports.many_runs import losses_words
 from quorumquake.reports.run_facts import DATE, merged_facts
@@ -41,9 +41,9 @@ def find_runs(folder: Path) -> Iterator[RunFolder]:
     return (RunFolder(place) for place, files in _walk(folder) if _is_run(place, files))
 
 
-def folders_with(name: str, folder: Path) -> list[Path]:
-    """Find the folders at any depth, outside those of runs, that have a file of this name."""
-    return [place for place, files in _walk(folder) if name in files and not _is_run(place, files)]
+def folders_with(folder: Path, *names: str) -> list[Path]:
+    """Find the folders at any depth, outside those of runs, that have a file with one of these names."""
+    return [place for place, files in _walk(folder) if set(names).intersection(files) and not _is_run(place, files)]
 
 
 def has_rows(folder: Path) -> bool:
@@ -67,10 +67,10 @@ def _is_run(place: Path, files: list[str]) -> bool:
     return len(own) > 1 or bool(own and "Z-seed" in place.name)  # other tools have files with these names too
 
 
-def write_index(folder: Path, runs: Sequence[RunFolder], searches: Mapping[Path, IndexRow] | None = None) -> Path:
+def write_index(folder: Path, runs: Sequence[RunFolder], campaigns: Mapping[Path, IndexRow] | None = None) -> Path:
     """Write ``index.html`` into ``folder`` and return its path. It reads no history, and changes no run.
 
-    ``searches`` has rows by their folders, because only campaigns can read the tally of a search.
+    ``campaigns`` has the rows of drills and searches by their folders. Their verdicts take code from a higher layer.
 
     Raises:
         UsageError: another program has written a file of this name.
@@ -80,9 +80,8 @@ def write_index(folder: Path, runs: Sequence[RunFolder], searches: Mapping[Path,
     if page.exists() and not _is_own(page):
         raise UsageError(f"{page} exists and is not from quorumquake: move it, or name another folder")
     rows = {run.path: run_row(run) for run in runs}
-    rows |= {place: drill_row(place / DRILL_RESULT) for place in folders_with(DRILL_RESULT, folder)}
-    rows |= {place: _stored_fuzz_row(place) for place in folders_with(FUZZ_RESULT, folder)}
-    rows |= searches or {}
+    rows |= {place: _stored_fuzz_row(place) for place in folders_with(folder, FUZZ_RESULT)}
+    rows |= campaigns or {}
     for place, row in rows.items():
         row.locate(place, folder)
         if row.verdict == "unknown" and any(_is_valid_search(rows.get(above)) for above in place.parents):

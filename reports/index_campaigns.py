@@ -15,12 +15,8 @@ from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.reports.index_rows import TEXT, VERDICTS, IndexRow, read_for_index
 
 
-def drill_row(file: Path) -> IndexRow:
-    """Return the row of the drill with this result, without its name and its link."""
-    try:
-        drill: DrillResult = read_for_index(file, DrillResult)
-    except UsageError as error:
-        return IndexRow("drill", sentence=f"{error}.")
+def drill_row(drill: DrillResult) -> IndexRow:
+    """Return the row of a drill, without its name and its link."""
     has_anomaly = any(each.code == ExitCode.ANOMALY for each in drill.repeats)
     verdict = "broken limit" if drill.code == ExitCode.ANOMALY and not has_anomaly else verdict_of(drill.code)
     failures = ", ".join(row.failure for row in drill.rows if row.state != "skipped")

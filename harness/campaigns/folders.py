@@ -1,9 +1,10 @@
-"""Opens the folder of a search for ``report``, ``known`` and ``bug-report``."""
+"""Opens the folder of a search for ``report``, ``known`` and ``bug-report``, and that of a drill for the index."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
+from quorumquake.harness.campaigns.drill.folder import read_drill
 from quorumquake.harness.campaigns.fuzz.tally import read_result
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
@@ -24,10 +25,11 @@ from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.outcomes.crash import as_in_a_run
+from quorumquake.harness.outcomes.drill import DRILL_RESULT
 from quorumquake.harness.outcomes.listed import ListedFinding, new_first
 from quorumquake.reports.fuzz import render_fuzz
 from quorumquake.reports.index import folders_with
-from quorumquake.reports.index_campaigns import fuzz_row
+from quorumquake.reports.index_campaigns import drill_row, fuzz_row
 from quorumquake.reports.index_rows import IndexRow
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.rounds import rounds_overview
@@ -57,9 +59,17 @@ def write_search_report(folder: Path) -> Path:
     return folder / REPORT
 
 
-def search_rows(base: Path) -> dict[Path, IndexRow]:
-    """Return a row of the index for each search with a tally below ``base``, by its folder."""
-    return {folder: _search_row(folder) for folder in folders_with(TALLY, base) if search_folder_at(folder)}
+def campaign_rows(base: Path) -> dict[Path, IndexRow]:
+    """Return a row of the index for each drill, and each search with a tally, below ``base``, by its folder."""
+    searches = {folder: _search_row(folder) for folder in folders_with(base, TALLY) if search_folder_at(folder)}
+    return searches | {folder: _drill_row(folder) for folder in folders_with(base, DRILL_RESULT)}
+
+
+def _drill_row(folder: Path) -> IndexRow:
+    try:
+        return drill_row(read_drill(folder))
+    except UsageError as error:
+        return IndexRow("drill", sentence=f"{error}.")
 
 
 def _search_row(folder: Path) -> IndexRow:

@@ -234,8 +234,8 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     if others := [name for name in typed if name != "trace-url"]:
         raise UsageError(f"--{others[0]} is for a history without a run folder; use `quorumquake check` first")
     if is_index:
-        searches = load("campaigns.folders").search_rows(path) if folders_with(TALLY, path) else {}
-        show(str(write_index(path, list(find_runs(path)), searches)))
+        campaigns = load("campaigns.folders").campaign_rows(path) if folders_with(path, TALLY, DRILL_RESULT) else {}
+        show(str(write_index(path, list(find_runs(path)), campaigns)))
         return ExitCode.VALID
     _report_run(RunFolder.open(path), typed.get("trace-url", ""))
     return ExitCode.VALID

@@ -13,6 +13,7 @@ from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.gate import GATES, SUFFIX, GateEntry, GateResult
+from quorumquake.reports.plots import NO_FIGURES
 from tests.reports import made, made_drills
 
 VALID = Results(stage="judged", valid=True, exit_code=0)
@@ -52,6 +53,18 @@ def test_a_broken_limit_of_a_gate_turns_the_index_red(tmp_path):
     assert index_of(slow.parent)[:2] == ("invalid", "Not valid: a limit was broken in 1 of 2 runs")
 
 
+@pytest.mark.long
+def test_the_index_that_a_red_gate_names_is_red(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv(NO_FIGURES, "1")
+    runs = 'workloads = ["bank"]\nnemesis = ["none"]\nseeds = "1"\nlimits = ["p99 < 1ms"]'
+    (tmp_path / "gate.toml").write_text(f'{runs}\n[options]\ncluster = "sim"\ntime-limit = "3s"')
+    assert invoke(["gate", "gate.toml"]) == ExitCode.ANOMALY
+    tone, _, verdicts, page = index_of(tmp_path / "runs")
+    assert (tone, verdicts) == ("invalid", ["broken limit", "broken limit"])
+    assert "p99 &lt; 1ms" in page
+
+
 def test_a_gate_that_is_unfinished_or_damaged_is_not_valid(tmp_path):
     store_gate(tmp_path, GateResult("gate.toml", 3, "The gate has not ended"))
     assert index_of(tmp_path)[::2] == ("unknown", ["unknown"])
@@ -60,6 +73,7 @@ def test_a_gate_that_is_unfinished_or_damaged_is_not_valid(tmp_path):
     assert index_of(tmp_path)[::2] == ("unknown", ["damaged", "valid"])
 
 
+@pytest.mark.long
 def test_a_drill_is_linked_with_its_own_verdict_and_its_failures(tmp_path):
     drill = tmp_path / "drill" / "one"
     stored_run(drill, nemesis=[], drill=["store-dies"])
@@ -73,6 +87,7 @@ def test_a_drill_is_linked_with_its_own_verdict_and_its_failures(tmp_path):
     assert page.count("faults: store-dies") == 2
 
 
+@pytest.mark.long
 def test_a_search_is_linked_although_it_has_kept_no_run(tmp_path):
     search = tmp_path / "explore" / "20270105T120000Z-seed1"
     search.mkdir(parents=True)
@@ -84,6 +99,7 @@ def test_a_search_is_linked_although_it_has_kept_no_run(tmp_path):
     assert f'href="explore/{search.name}/report.html"' in page
 
 
+@pytest.mark.long
 def test_a_round_that_its_search_forgives_does_not_spoil_the_index(tmp_path):
     search = tmp_path / "explore" / "20270105T120000Z-seed1"
     stored_run(search, Results(stage="judged"))

@@ -14,8 +14,8 @@ const OVERVIEW_HEIGHT = 36;
  */
 function fullHeight(totals) {
   const busy = totals.filter((total) => total > 0).sort((a, b) => a - b);
-  const usual = busy[Math.floor((busy.length - 1) * 0.9)] ?? 1;
-  return Math.min(busy.at(-1) ?? 1, 1.5 * usual);
+  const usual = busy[Math.floor((busy.length - 1) * 0.75)] ?? 1;
+  return Math.min(busy.at(-1) ?? 1, 2 * usual);
 }
 
 /**
