@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from quorumquake.harness.core.planned import PlannedFault
@@ -31,7 +31,7 @@ def scenario_notes(
     schedule: Schedule,
     topology: Topology,
     *,
-    is_saved: bool = False,
+    is_written: Callable[[PlannedFault], bool] = lambda _: True,
     may_wait: bool = False,
     in_turn: bool = False,
 ) -> list[str]:
@@ -41,30 +41,30 @@ def scenario_notes(
         written: the faults as the scenario has them.
         schedule: what ``complete_schedule`` has made of them.
         topology: the nodes and keys of the run.
-        is_saved: whether the scenario repeats a run with its waits. A drawn schedule meets the limits on times too.
+        is_written: whether a person chose the times of a fault. Drawn ones meet the limits too, and get no note.
         may_wait: whether a disruptive fault waits for the clients to recover.
         in_turn: whether lasting faults never overlap, as on the user's own nodes.
     """
     notes = []
     for given, fault in zip(Schedule.of(written, schedule.limit_ns).faults, schedule.faults, strict=True):
         found = [*_on_targets(given.plan, fault, topology), *_on_parameters(given.plan, fault, topology)]
-        if is_saved:
-            found += _on_waits(fault, topology, schedule.limit_ns) if may_wait else ()
-        elif fault.kind in OUTAGE_KINDS:
+        if is_written(fault) and fault.kind in OUTAGE_KINDS:
             found += _on_outage(fault, schedule, topology)
-        else:
+        elif is_written(fault):
             found += [*_on_times(given.plan, fault, schedule.limit_ns), *_on_idle(fault.plan, topology)]
             found += _on_earlier_faults(fault, schedule, in_turn=in_turn)
+            if may_wait and FAULTS[fault.kind].recovery_ms:
+                found.append("it may wait for the clients to recover; `waits = false` keeps the times")
         notes += [f"{fault_title(fault)}: {note}" for note in found]
     return notes
 
 
-def _on_waits(fault: PlannedFault, topology: Topology, limit_ns: float) -> Iterator[str]:
-    """Yield a note if a person has put a disruptive fault into a saved scenario, as its round time shows."""
-    kind = FAULTS[fault.kind]
-    is_drawn = fault.start % MILLISECOND or fault.kind in OUTAGE_KINDS or fixed_times_of(kind, topology, int(limit_ns))
-    if kind.recovery_ms and not is_drawn:
-        yield "it may wait for a recovery, because the scenario repeats a run; to keep the times, add `waits = false`"
+def has_drawn_time(fault: PlannedFault, topology: Topology, limit_ns: float) -> bool:
+    """Whether the fault starts when a drawn one does: at a random nanosecond, or at a fixed time of its kind."""
+    if fault.start % MILLISECOND:
+        return True
+    times = fixed_times_of(FAULTS[fault.kind], topology, int(limit_ns))
+    return any(fault.start in (start, start // 2) for start, _ in times)  # a short run moves the first one forward
 
 
 def _on_earlier_faults(fault: PlannedFault, schedule: Schedule, *, in_turn: bool) -> Iterator[str]:

@@ -17,6 +17,7 @@ from quorumquake.harness.config.fault_choice import MINUS, FaultChoice
 from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.interfaces import Workload
+from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Settings
@@ -41,7 +42,7 @@ from quorumquake.nemesis.registry import (
     select,
     why_unavailable,
 )
-from quorumquake.nemesis.scenario_notes import scenario_notes
+from quorumquake.nemesis.scenario_notes import has_drawn_time, scenario_notes
 from quorumquake.nemesis.schedule import (
     ALWAYS_KEPT,
     ELECTION_NS,
@@ -274,10 +275,16 @@ def notes_on_faults(options: RunOptions, schedule: Schedule, topology: Topology)
     """Return a sentence for each value of a scenario's faults that the run limits, replaces or ignores."""
     if options.faults is None:
         return ()
-    if options.keeps_times:
-        return tuple(scenario_notes(options.faults, schedule, topology, in_turn=options.is_guest))
-    may_wait = not options.simulated and options.operations is None
-    return tuple(scenario_notes(options.faults, schedule, topology, is_saved=True, may_wait=may_wait))
+
+    def is_written(fault: PlannedFault) -> bool:
+        is_shrunk = options.operations is not None  # ``shrink`` rounds the times, as a person would
+        return options.keeps_times or not (is_shrunk or has_drawn_time(fault, topology, schedule.limit_ns))
+
+    may_wait = not options.simulated and not options.keeps_times
+    notes = scenario_notes(
+        options.faults, schedule, topology, is_written=is_written, may_wait=may_wait, in_turn=options.is_guest
+    )
+    return tuple(notes)
 
 
 def limit_to_hosts(options: RunOptions, schedule: Schedule, hosts: UserHosts, keys: Keyspace) -> Schedule:

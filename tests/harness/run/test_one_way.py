@@ -21,6 +21,7 @@ MAY_READ = (
     # A spec comes in.
     "harness/config/fault_choice.py:FaultChoice.of",
     "harness/run/plan.py:_chosen_faults",
+    "harness/run/scenario.py:read_scenario",
     "harness/cli/commands.py:_spec_for_replay",
     # A feature is made from a spec, and reads its own field.
     "harness/features/extension.py:Extension.applies",

@@ -16,7 +16,7 @@ from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import Scenario, read_scenario, write_scenario
 from quorumquake.nemesis.registry import FAULTS
-from quorumquake.nemesis.scenario_notes import scenario_notes
+from quorumquake.nemesis.scenario_notes import has_drawn_time, scenario_notes
 from quorumquake.nemesis.schedule import complete_schedule, draw_schedule, tightened
 from tests.harness.run.test_scenario import TOPOLOGY
 from tests.support.properties import examples
@@ -137,7 +137,13 @@ def test_a_drawn_schedule_repeats_without_notes(tmp_path_factory, seed, kinds, l
     assert not scenario.notes
     assert not scenario.spec.keeps_times
     completed = complete_schedule(written, TOPOLOGY, limit_ns)
-    assert not scenario_notes(written, completed, TOPOLOGY, is_saved=True, may_wait=True)
+    assert not scenario_notes(
+        written,
+        completed,
+        TOPOLOGY,
+        is_written=lambda each: not has_drawn_time(each, TOPOLOGY, limit_ns),
+        may_wait=True,
+    )
 
 
 @pytest.mark.long
