@@ -40,6 +40,7 @@ ALLOWED = {
     "cluster/sim/bugs/scans.py": ["deep"],  # an option that a planted bug needs
     "cluster/sim/bugs/stalls.py": ["deep", "deep"],  # the same
     "harness/run/clusters.py": ["deep"],  # the default time limit needs the timers before a run has features
+    "harness/run/scenario.py": ["upgrade-to"],  # refuses it on a cluster that cannot upgrade
     "cluster/tikv/topology/resize.py": ["deep"],  # the spare store, which only the topology can count
     # These load or list the files of settings, all in the same way.
     "cluster/tikv/layout.py": ["deep", "kv_layers"],
