@@ -30,7 +30,7 @@ ALLOWED = {
     "harness/cli/parser.py": ["deep", "deep", "upgrade-to"],  # the commands that accept them
     "harness/config/command_options.py": ["upgrade-to"],  # a drill accepts it
     "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
-    "harness/campaigns/gate.py": ["deep", "upgrade-to"],  # gives them to its runs
+    "harness/campaigns/gate.py": ["upgrade-to"],  # gives it to its runs
     "harness/campaigns/drill/parts.py": ["if upgrade-to", "if upgrade-to"],  # gives it to no run with a disaster
     "harness/campaigns/rounds/deep_run.py": ["deep"],  # gives it to every round
     "harness/campaigns/real_shrink/variants.py": ["deep", "deep", "upgrade-to"],  # gives them to the repeats, or not
