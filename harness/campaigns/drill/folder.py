@@ -93,9 +93,7 @@ def _read_stored(folder: Path) -> DrillResult:
     if not stored.repeats or any(row.failure not in FAILURES for row in stored.rows):
         raise UsageError(f"{folder / DRILL_RESULT} is damaged, or from a newer version of quorumquake")
     settings = public_options(stored.settings)  # releases before 0.7.0 have stored all of --driver
-    return replace(
-        stored, settings=settings, folder=str(folder), page=str(folder / REPORT)
-    )  # the folder may have moved
+    return replace(stored, settings=settings, folder=str(folder), page=str(folder / REPORT))  # it may have moved
 
 
 def _parts_in(stored: DrillResult) -> list[list[str]]:
