@@ -33,6 +33,7 @@ MAY_READ = (
     "harness/other_systems/sql",
     "harness/features/deep/feature.py:Deep.amend",
     "harness/campaigns/compare.py:_test_of",
+    "harness/campaigns/compare.py:_drawn_recoveries",
     # A run is described to the user.
     "harness/cli/run_printing.py:announce_load",
     "harness/cli/run_printing.py:_announce_skipped_faults",
@@ -46,6 +47,7 @@ MAY_REPLACE = (
     "harness/cli/commands.py:shrink",
     "harness/run/scenario.py:read_scenario",
     "harness/run/stored.py:check_of",
+    "harness/run/credentials.py:",
     # A spec is stored, or sent to the client processes.
     "harness/run/plan.py:plan_run",
     "harness/other_systems/sql.py:SqlDatabase.identify",
