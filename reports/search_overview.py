@@ -104,12 +104,14 @@ class SearchOverview(NamedTuple):
 
 
 def _fragment(listed: ListedFinding, folder: Path) -> str:
-    """Return ``#`` and the anchor of a finding on the page in ``folder``; empty if the page has none."""
+    """Return ``#`` and the anchor of a finding on the page in ``folder``; empty if its top is the right place."""
     finding = listed.finding
     of_run = "rules" if finding.name == BROKEN_RULE else anchor_of(finding.name)
     anchor = quote(os.fsencode(Path(listed.folder).name)) if finding.program else of_run
     with contextlib.suppress(OSError, UsageError):
-        if f'id="{anchor}"'.encode() in read_regular(folder / REPORT):
+        page = read_regular(folder / REPORT)
+        is_only_program = page.count(b'id="finding-') == 1
+        if f'id="{anchor}"'.encode() in page and not is_only_program:
             return f"#{anchor}"
     return ""
 
