@@ -97,6 +97,7 @@ nav:
       - reference/table.md
       - reference/anomalies.md
       - reference/faults.md
+      - reference/schedule.md
       - reference/disks.md
       - reference/requests.md
       - reference/driver-protocol.md

@@ -257,7 +257,8 @@ def _recorded(content: Mapping[str, Any], where: str) -> Recorded | None:
 def _for_cluster(options: dict[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:
     """Adapt the options of a file to the cluster that the command line asks for."""
     cluster = cluster_in({**options, **typed})
-    for name in _REQUIRED:
+    is_rehearsal = cluster.simulated and not cluster_in(options).simulated  # the user asked for less with --cluster
+    for name in () if is_rehearsal else _REQUIRED:
         if options.get(name) and not _OPTIONS[name].applies(cluster):
             raise UsageError(f"{name} in the scenario needs {_OPTIONS[name].needs}: add that, or remove {name}")
     stores = options.get("nodes", options.get("kv"))
