@@ -69,8 +69,8 @@ def run_screen(
 ) -> str:
     """Return the outcome of a run in short.
 
-    ``untested`` has up to two phrases on what its plan has left out. If the report is missing, or may show another
-    verdict (``is_report_stale``), the screen has the command that writes it instead of its path.
+    ``untested`` has up to two phrases on what its plan has left out. If the report is missing, the screen has the
+    command that writes it. It names no report for results that were not stored (``is_report_stale``).
     """
     results = beside_story(results, story)
     title = headline(results)
@@ -90,9 +90,9 @@ def run_screen(
     _add_tested(screen, results, seen, folder)
     if results.valid is True:
         _add_untested(screen, results, untested)
-    has_report = folder.report.exists() and not is_report_stale
     command = shlex.join(["quorumquake", "report", str(folder.path)])
-    screen.verbatim("report", str(folder.report) if has_report else command)
+    if not is_report_stale:
+        screen.verbatim("report", str(folder.report) if folder.report.exists() else command)
     if results.valid is not True:
         _add_commands(screen, folder, replay_options)
     return screen.text()

@@ -63,6 +63,25 @@ def read_results(folder: RunFolder) -> Results:
     return results if results.schema_version <= Results().schema_version else Results()
 
 
+def has_other_history(stored: Results, sha256: str) -> bool:
+    """Return whether the stored results are about another history than the one with this digest."""
+    return stored.history_sha256 not in ("", sha256)
+
+
+def why_kept(stored: Results, new: Results) -> str:
+    """Return why a new check replaces the stored results only on request, as a clause; empty if it just does."""
+    if new.terms != stored.terms:
+        return "the run has other options"
+    if stored.stage != "judged":
+        return ""
+    if has_other_history(stored, new.history_sha256):
+        return "the history has changed since the stored verdict"
+    accusers = {each.checker for each in stored.verdicts if each.valid is False}
+    if accusers - {each.checker for each in new.verdicts} or (new.valid == "unknown" and stored.valid != "unknown"):
+        return "this check has decided less than the stored one"  # it had less time, or a record is gone
+    return ""
+
+
 def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: str = "") -> None:
     """Write ``spec.json``: the spec without credentials, and the versions of everything that took part."""
     replay = shlex.join(["quorumquake", "replay", str(folder.path), *spec.replay_options()])

@@ -15,8 +15,9 @@ from quorumquake.harness.campaigns.batch import run_many
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.tally import TALLY, search_folder_at
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
-from quorumquake.harness.check.parts import Checked, history_of
-from quorumquake.harness.check.stored_run import read_results, read_spec
+from quorumquake.harness.check.parts import history_of
+from quorumquake.harness.check.stored_run import has_other_history, read_results, read_spec
+from quorumquake.harness.check.verdicts import search_deadline
 from quorumquake.harness.cli.click_options import load
 from quorumquake.harness.cli.history_commands import (
     FILES,
@@ -25,7 +26,7 @@ from quorumquake.harness.cli.history_commands import (
     in_run_folder,
     is_bare_history,
 )
-from quorumquake.harness.cli.run_checks import check_again, check_one_epoch
+from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, report_epochs
 from quorumquake.harness.cli.run_printing import (
     announce_load,
     forecast_memory,
@@ -45,6 +46,7 @@ from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.input_limits import open_regular
+from quorumquake.harness.core.terms import Terms
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.feature import sections_of
 from quorumquake.harness.features.catalogue import FEATURES, options_that_fail
@@ -63,7 +65,6 @@ from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES, SETS
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
 from quorumquake.reports.html import write_epoch_report, write_file_report
 from quorumquake.reports.index import find_runs, folders_with, has_rows, write_index
 from quorumquake.reports.pace import paced_say
@@ -224,7 +225,9 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     if (is_bare or is_index) and "trace-url" in typed:
         raise UsageError(f"--trace-url is for the folder of one run, which {path} is not")
     if epoch:
-        results, history = check_one_epoch(epoch, history_options(HistoryOptions, typed))
+        if "model" in typed:  # the run's report links to this page
+            raise UsageError("--model is for a history without a run folder; use `quorumquake check --save` first")
+        results, history = check_one_epoch(epoch, Terms(), search_deadline(history_options(HistoryOptions, typed)))
         show(str(write_epoch_report(epoch, results, history, sections_of(FEATURES))))
         return ExitCode.VALID
     if is_bare:
@@ -232,7 +235,7 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
         show(str(write_file_report(path, results, history)))
         return ExitCode.VALID
     if others := [name for name in typed if name != "trace-url"]:
-        raise UsageError(f"--{others[0]} is for a history without a run folder; use `quorumquake check` first")
+        raise UsageError(f"--{others[0]} is for a history without a run folder; use `quorumquake check --save` first")
     if is_index:
         campaigns = load("campaigns.folders").campaign_rows(path) if folders_with(path, TALLY, DRILL_RESULT) else {}
         show(str(write_index(path, list(find_runs(path)), campaigns)))
@@ -258,23 +261,17 @@ def _report_run(folder: RunFolder, trace_url: str) -> None:
     if before.stage == "judged":
         check = check_of(read_spec(folder))
         history = history_of(check, folder)
+        if has_other_history(before, history.sha256()):
+            save = shlex.join(["quorumquake", "check", str(folder.path), "--save"])
+            raise UsageError(f"the history of {folder.path} has changed since its verdict: restore it, or run `{save}`")
         if before.valid is False and not before.incidents and not folder.is_long:  # an earlier release has judged it
             folder.write_json(folder.results, check.diagnose(before, history, folder))
     else:
-        results, history = check_again(folder, None, before.interrupted)
-        folder.write_json(folder.results, results)
-    _report_epochs(folder)
+        history = check_again(folder, Terms()).history
+    report_epochs(folder)
     show(str(write_report(folder, history, trace_url=trace_url)))
     if table_of(read_results(folder)):
         say(f"the page of the drill is {load(_DRILLS).write_drill_report(folder.path)}")
-
-
-def _report_epochs(folder: RunFolder) -> None:
-    """Write a report for each of the first epochs that have an anomaly. The run's report links to them."""
-    for number in invalid_epochs(read_results(folder))[:REPORTED]:
-        epoch = EpochFolder(folder, number)
-        if (checked := Checked.saved(epoch)) and (history := check_of(read_spec(folder)).load(epoch)):
-            write_epoch_report(epoch, checked.results, history, sections_of(FEATURES))
 
 
 def replay(target: str, typed: dict[str, Any]) -> ExitCode:

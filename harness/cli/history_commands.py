@@ -23,17 +23,13 @@ from quorumquake.checkers.models import require_known
 from quorumquake.checkers.run.stats import outcomes
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.memory_estimate import REPORT, need_of_run, notice
-from quorumquake.harness.check.verdicts import Report
+from quorumquake.harness.check.verdicts import Report, search_deadline
 from quorumquake.harness.cli.click_options import load
 from quorumquake.harness.config.command_options import CheckOptions, HistoryOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import options_of
 from quorumquake.harness.config.options import ADVISORY
 from quorumquake.harness.core.errors import (
-    ENDED_EARLY,
-    GAVE_UP,
-    NOT_UNDONE,
-    EnvironmentFailure,
     ExitCode,
     UsageError,
     describe,
@@ -181,9 +177,10 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _CheckMessag
     path = Path(target)
     if not path.exists():
         raise UsageError(f"there is no run or history at {target}")
-    failing = [name for name, how in options.advisory.items() if how == "fail"]
-    if failing and (EpochFolder.at(path) or not in_run_folder(path)):
-        raise UsageError(f"--{failing[0]} fail needs the folder of a whole run, and {target} is none")
+    of_runs = [f"--{name} fail" for name, how in options.advisory.items() if how == "fail"]
+    of_runs += ["--save"] if options.save else []
+    if of_runs and (EpochFolder.at(path) or not in_run_folder(path)):
+        raise UsageError(f"{of_runs[0]} needs the folder of a whole run, and {target} is none")
     if in_run_folder(path) or EpochFolder.at(path):
         return _outcome_of_run(target, options, report)
     keep_freed_memory()
@@ -213,37 +210,19 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Chec
     for name, value in only_for_files.items():
         if value not in (None, ()):
             raise UsageError(f"{name} is for a history without a run folder, and {target} is a run folder")
-    from quorumquake.harness.check.stored_run import read_results  # noqa: PLC0415 (only needed for runs, and slow)
     from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output  # noqa: PLC0415 (slow)
+    from quorumquake.harness.run.stored import terms_of  # noqa: PLC0415 (slow, and only needed for runs)
 
     known = None if options.known is None else _read_known(options)
+    typed = terms_of(options.model, known, only_new=options.only_new, advisory=options.advisory)
     if epoch := EpochFolder.at(Path(target)):
-        results, history = check_one_epoch(epoch, options, known, only_new=options.only_new)
-        return _outcome_of_file(target, options, results, history)
+        return _outcome_of_file(target, options, *check_one_epoch(epoch, typed, search_deadline(options)))
     folder = RunFolder.open(Path(target))
     announce_run(folder, options)
-    before = read_results(folder)
-    results, history = check_again(
-        folder,
-        options,
-        before.interrupted,
-        report,
-        known,
-        only_new=options.only_new,
-        advisory=options.advisory,
-    )
-    results.failure = before.failure  # the history does not show it
-    error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP, NOT_UNDONE)) else ""
-    if error:  # the run was incomplete, so even a valid history must not give exit code 0
-        results.exit_code = int(worst_code([ExitCode(results.exit_code), ExitCode.ENVIRONMENT]))
-    try:
-        folder.write_json(folder.results, results)
-    except EnvironmentFailure as failure:  # the folder may be read-only; the verdict is still printed
-        error = str(failure)
-    has_own_terms = known is not None or options.only_new or options.advisory or options.model
-    is_stale = bool(has_own_terms) or (results.valid, results.counts()) != (before.valid, before.counts())
-    output = run_output(results, history, options, folder, target, is_report_stale=is_stale)
-    return _CheckMessage(output=output, error=error, code=results.exit_code)
+    results, history, why_kept, error = check_again(folder, typed, search_deadline(options), report, save=options.save)
+    output = run_output(results, history, options, folder, target, is_report_stale=bool(why_kept))
+    kept = f"this verdict was not stored, because {why_kept}; add --save to store it" if why_kept else ""
+    return _CheckMessage(output=output, error="\n".join(filter(None, (error, kept))), code=results.exit_code)
 
 
 def _read_known(options: CheckOptions) -> Sequence[KnownAnomaly]:

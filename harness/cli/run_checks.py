@@ -4,23 +4,35 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 
 from quorumquake.harness.check.parts import Checked
-from quorumquake.harness.check.stored_run import read_spec
-from quorumquake.harness.check.verdicts import Report, ignore, search_deadline
+from quorumquake.harness.check.stored_run import has_other_history, read_results, read_spec, why_kept
+from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
-from quorumquake.harness.config.command_options import DetailedOutput, HistoryOptions
+from quorumquake.harness.config.command_options import DetailedOutput
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.text import count
+from quorumquake.harness.core.errors import (
+    ENDED_EARLY,
+    GAVE_UP,
+    NOT_UNDONE,
+    EnvironmentFailure,
+    ExitCode,
+    UsageError,
+    worst_code,
+)
+from quorumquake.harness.core.terms import Terms
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import sections_of
+from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.run.stored import check_of
+from quorumquake.harness.run.stored import check_of, check_under, saved_terms, write_report
 from quorumquake.reports.console import say
+from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.pace import Pace
 from quorumquake.reports.results_json import results_json
@@ -29,47 +41,90 @@ from quorumquake.reports.statistics import overview
 from quorumquake.reports.story.build import build_story
 from quorumquake.reports.terminal import run_text
 
+_CHANGED: Final = "The history has changed since the run recorded it."
+
+
+class Rechecked(NamedTuple):
+    """The outcome of a further check of a run.
+
+    Attributes:
+        why_kept: why the run keeps its stored results; empty if the new ones have replaced them.
+        error: why the run was incomplete, or why its files could not be written; empty if neither happened.
+    """
+
+    results: Results
+    history: History
+    why_kept: str
+    error: str
+
 
 def check_again(
-    folder: RunFolder,
-    options: HistoryOptions | None,
-    interrupted: bool,
-    report: Report = ignore,
-    known: Sequence[KnownAnomaly] | None = None,
-    *,
-    only_new: bool = False,
-    advisory: Mapping[str, str] | None = None,
-) -> tuple[Results, History]:
-    """Check a stored run. For a long run, save the outcome of each epoch and print the progress.
+    folder: RunFolder, typed: Terms, deadline: float = math.inf, report: Report = ignore, *, save: bool = False
+) -> Rechecked:
+    """Check a stored run, and store the results unless they say something else about it than the stored ones.
 
     Args:
         folder: the run.
-        options: the models to check and the time limit; None checks the run's own models without a limit.
-        interrupted: whether the run was interrupted.
+        typed: the user's options, which replace those of the run and those that were saved.
+        deadline: when searches give up, in seconds of ``time.process_time()``.
         report: receives intermediate results.
-        known: the anomalies that the user accepts; None keeps the run's own list.
-        only_new: whether the user accepts the shipped findings, even if the run did not.
-        advisory: values for options such as ``broken-rules``, which replace the run's.
+        save: whether to store the results in any case, with their terms.
     """
+    before, saved = read_results(folder), saved_terms(folder)
+    terms = saved | typed
     pace = Pace()
 
     def on_epoch(epoch: EpochFolder, checked: Checked) -> None:
-        with contextlib.suppress(EnvironmentFailure):  # the folder may be read-only
-            checked.save(epoch)
+        earlier = Checked.saved(epoch)
+        if save or (terms == saved and not (earlier and why_kept(earlier.results, checked.results))):
+            with contextlib.suppress(EnvironmentFailure):  # the folder may be read-only
+                checked.save(epoch)
         if pace.is_due():
             say(f"{epoch.number + 1:,} of {count(len(epochs_of(folder)), 'epoch')} judged")
 
-    models = options.model if options else ()
-    deadline = search_deadline(options) if options else math.inf
-    check = check_of(read_spec(folder), models, deadline, known, only_new=only_new, advisory=advisory)
-    return check_run(check, folder, interrupted=interrupted, report=report, on_epoch=on_epoch)
+    check = check_under(read_spec(folder), terms, deadline)
+    results, history = check_run(check, folder, interrupted=before.interrupted, report=report, on_epoch=on_epoch)
+    if words := terms.words():
+        results.terms = terms
+    if words and (save or saved.words()):  # a later reader has not typed them
+        results.warnings.append(f"This verdict holds under the options of `quorumquake check`: {listed(words)}.")
+    if has_other_history(before, results.history_sha256) or _CHANGED in before.warnings:
+        results.warnings.append(_CHANGED)
+    results.failure = before.failure  # the history does not show it
+    error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP, NOT_UNDONE)) else ""
+    if error:  # the run was incomplete, so even a valid history must not give exit code 0
+        results.exit_code = int(worst_code([ExitCode(results.exit_code), ExitCode.ENVIRONMENT]))
+    reason = "" if save else why_kept(before, results)
+    if not reason:
+        try:
+            _store(folder, before, results, history)
+        except EnvironmentFailure as failure:  # the folder may be read-only; the verdict is still printed
+            error = str(failure)
+    return Rechecked(results, history, reason, error)
 
 
-def check_one_epoch(
-    epoch: EpochFolder, options: HistoryOptions, known: Sequence[KnownAnomaly] | None = None, *, only_new: bool = False
-) -> tuple[Results, History]:
+def _store(folder: RunFolder, before: Results, results: Results, history: History) -> None:
+    """Write the results, and renew a report that shows other ones."""
+    folder.write_json(folder.results, results)
+    old, new = ((each.valid, each.counts(), each.terms, each.history_sha256) for each in (before, results))
+    if old != new and folder.report.exists():
+        report_epochs(folder)
+        write_report(folder, history)
+
+
+def report_epochs(folder: RunFolder) -> None:
+    """Write a report for each of the first epochs that have an anomaly. The run's report links to them."""
+    from quorumquake.reports.html import write_epoch_report  # noqa: PLC0415 (slow, and few checks need it)
+
+    for number in invalid_epochs(read_results(folder))[:REPORTED]:
+        epoch = EpochFolder(folder, number)
+        if (checked := Checked.saved(epoch)) and (history := check_of(read_spec(folder)).load(epoch)):
+            write_epoch_report(epoch, checked.results, history, sections_of(FEATURES))
+
+
+def check_one_epoch(epoch: EpochFolder, typed: Terms, deadline: float) -> tuple[Results, History]:
     """Check one epoch of a long run by itself. Raise a UsageError if the epoch has no operations."""
-    check = check_of(read_spec(epoch.run), options.model, search_deadline(options), known, only_new=only_new)
+    check = check_under(read_spec(epoch.run), saved_terms(epoch.run) | typed, deadline)
     history = check.load(epoch)
     if history is None:
         raise UsageError(f"{epoch.path} has no operations")
@@ -92,7 +147,7 @@ def run_output(
     Without the ``spec`` that the user has just run, the replay command has a placeholder for a driver.
     ``untested`` and ``is_report_stale`` are as for ``run_screen``.
     """
-    report = folder.report if folder.report.exists() else None
+    report = folder.report if folder.report.exists() and not is_report_stale else None
     if output.format == "json":
         return results_json(results, target, run=folder.path, report=report)
     spec = spec or read_spec(folder)

@@ -19,6 +19,7 @@ from quorumquake.harness.core.leaks import Leaks as Leaks  # noqa: PLC0414
 from quorumquake.harness.core.losses import FORBIDDEN_LOSSES, PERMITTED, loss_words
 from quorumquake.harness.core.reach import Reach
 from quorumquake.harness.core.rules import BrokenRule, RuleResults
+from quorumquake.harness.core.terms import Terms
 
 Validity = bool | Literal["unknown"]
 
@@ -183,6 +184,7 @@ class Results(msgspec.Struct):
         advisory: the outcomes of all other advisory checks; unset if there are none. Read ``advisories`` instead.
         has_facts: the anomalies have their ``facts``. The files of releases up to 0.5.0 lack this field.
         crowding: how others crowded the machine during the run, as a clause; unset if that was not measured.
+        terms: the options of ``check`` under which the verdict holds; unset if the run's own decide.
     """
 
     schema_version: int = 1
@@ -212,6 +214,7 @@ class Results(msgspec.Struct):
     advisory: list[Advisory] | msgspec.UnsetType = msgspec.UNSET
     has_facts: bool = True
     crowding: str | msgspec.UnsetType = msgspec.UNSET
+    terms: Terms | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts, beginning with the invalid verdicts."""

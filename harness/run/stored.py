@@ -10,13 +10,15 @@ from pathlib import Path
 from typing import Any, ParamSpec
 
 import quorumquake
+from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.harness.check.one_history import Check
-from quorumquake.harness.check.stored_run import read_spec
+from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import ADVISORY, RunSpec
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.replaced import replaces, warn_replaced
+from quorumquake.harness.core.terms import Terms
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import Features, sections_of
 from quorumquake.harness.features.catalogue import FEATURES
@@ -51,10 +53,37 @@ def check_of(
         only_new: whether to accept today's shipped findings, instead of those that the spec has stored, if any.
         advisory: values for options such as ``broken-rules``, which replace the spec's.
     """
-    spec = dataclasses.replace(spec, **{ADVISORY[name].field: how for name, how in (advisory or {}).items()})
-    spec = dataclasses.replace(spec, only_new=True, shipped=None) if only_new else spec
-    spec = spec if known is None else dataclasses.replace(spec, accepted=tuple(known))
-    return Check(features_of(spec), models, deadline)
+    terms = terms_of(models, known, only_new=only_new, advisory=advisory)
+    return check_under(spec, terms, deadline)
+
+
+def terms_of(
+    models: Sequence[str] = (),
+    known: Sequence[KnownAnomaly] | None = None,
+    *,
+    only_new: bool = False,
+    advisory: Mapping[str, str] | None = None,
+) -> Terms:
+    """Return the terms for these arguments of ``check_of``."""
+    shipped = acceptable_findings() if only_new else None
+    return Terms(tuple(models), None if known is None else tuple(known), shipped, dict(advisory or {}))
+
+
+def check_under(spec: RunSpec, terms: Terms, deadline: float = math.inf) -> Check:
+    """Make the ``Check`` for the histories of a run, with ``terms`` in place of the run's options."""
+    changes: dict[str, Any] = {
+        each.field: terms.advisory[name] for name, each in ADVISORY.items() if name in terms.advisory
+    }
+    if terms.shipped is not None:
+        changes.update(only_new=True, shipped=terms.shipped)
+    if terms.known is not None:
+        changes.update(accepted=terms.known)
+    return Check(features_of(dataclasses.replace(spec, **changes)), terms.models, deadline)
+
+
+def saved_terms(folder: RunFolder) -> Terms:
+    """Return the terms that ``check --save`` has stored for a run."""
+    return read_results(folder).terms or Terms()
 
 
 @replaces(tell="report")
@@ -72,7 +101,7 @@ def judge_run(
     The arguments are those of ``judge``. If ``known`` is None, the run says which anomalies are accepted.
     Each epoch of a long run gets the time until ``deadline``.
     """
-    check = check_of(read_spec(folder), models, deadline, known)
+    check = check_under(read_spec(folder), saved_terms(folder) | terms_of(models, known), deadline)
     return check_run(check, folder, interrupted=interrupted, report=report)
 
 

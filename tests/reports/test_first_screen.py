@@ -157,8 +157,9 @@ def test_a_deep_run_on_a_real_tikv_has_one_line_for_its_known_bug(tmp_path):
     assert accepted.returncode == ExitCode.VALID
     assert_fits(accepted.stdout, 1)
     assert entries(accepted.stdout)["known"][0].startswith("tikv#20000")
+    assert "report" not in entries(accepted.stdout)
     quorumquake("report", run)
-    assert entries(quorumquake("check", run, "--only-new").stdout)["report"] == [f"quorumquake report {run}"]
+    assert entries(quorumquake("check", run, "--only-new", "--save").stdout)["report"] == [str(run / "report.html")]
     page = html.unescape((run / "report.html").read_text())
     assert all(each in page for each in ("https://github.com/tikv/tikv/issues/20000", "read.read_index.is_some()"))
 

@@ -1,6 +1,5 @@
 """The rules of Raft and Percolator, on constructed records and on a real one."""
 
-import itertools
 import random
 from pathlib import Path
 
@@ -116,20 +115,15 @@ def test_the_forgotten_lock_has_its_messages_in_order():
     ]
 
 
-def test_whatever_the_record_lacks_the_forgotten_lock_never_looks_new():
+def test_a_gap_before_a_lock_may_hide_that_it_was_forgotten():
     raft = Raft(Wire())
-    raft.prewrite(A, 10)
-    raft.roll_back(A, 8)
-    for start_ts in range(1, 4):
-        raft.roll_back(B, start_ts)
+    raft.skip_entry()  # the prewrite and the rollback
+    raft.snapshot()
     raft.prewrite(A, 10, min_commit_ts=12)
     raft.announce(20)
     raft.commit(A, 10, 15)
-    messages = [message for batch in raft.wire.batches for message in batch.messages]
-    cuts = itertools.combinations(range(len(messages)), 2)
-    records = ([Batch(messages[:start], False, 0), Batch(messages[end:], True, 0)] for start, end in cuts if start)
-    found = [each for record in records for each in check_rules(record, None).broken]
-    assert {(each.cause, each.in_gaps) for each in found} == {(FORGOTTEN_LOCK, 0), ("", 1)}
+    [broken] = check_rules(raft.wire.batches, None).broken
+    assert (broken.label, broken.count, broken.in_gaps) == ("safe-ts", 1, 1)
 
 
 @pytest.mark.parametrize(("order", "key"), [("lrs", B), ("rls", A), ("lsrs", A), ("lrews", A), ("lrvws", A)])

@@ -198,6 +198,7 @@ def test_without_the_option_a_match_is_labelled_and_still_fails(tmp_path):
     accepted = quorumquake("check", folder.path, "--only-new", "--details")
     assert accepted.returncode == ExitCode.VALID, accepted.stdout
     assert "warning" not in accepted.stdout
+    quorumquake("check", folder.path, "--only-new", "--save")
     results = read_results(folder)
     xml = junit({"run": RunOutcome(ExitCode.VALID, "", "", "", known=results.known)}).decode()
     for text in (accepted.stdout, write_report(folder, history).read_text(), xml):
@@ -214,12 +215,13 @@ def test_without_the_option_a_match_is_labelled_and_still_fails(tmp_path):
 @pytest.mark.parametrize(("fix", "code"), [("v8.5.6", ExitCode.VALID), ("v8.5.4", ExitCode.ANOMALY)])
 def test_a_stored_run_keeps_what_it_accepted_after_the_bug_got_a_fix(fix, code, tmp_path, monkeypatch):
     from quorumquake.harness.cli.run_checks import check_again
+    from quorumquake.harness.run.stored import terms_of
 
     folder = stored(tmp_path, only_new=True)
     assert PD_BUG in read_spec(folder).shipped
     monkeypatch.setitem(shipped_findings(), PD_BUG, replace(shipped_findings()[PD_BUG], fixed_in=(fix,)))
     assert judge_run(folder)[0].exit_code == ExitCode.VALID
-    today, _ = check_again(folder, None, False, only_new=True)
+    today = check_again(folder, terms_of(only_new=True)).results
     assert today.exit_code == code
     assert labels(today)[1] == ([] if code == ExitCode.VALID else ["regression"])
 

@@ -46,8 +46,8 @@ MAY_REPLACE = (
     "harness/cli/commands.py:_failing_at_reported",
     "harness/cli/commands.py:shrink",
     "harness/run/scenario.py:read_scenario",
-    "harness/run/stored.py:check_of",
     "harness/run/credentials.py:",
+    "harness/run/stored.py:check_under",
     # A spec is stored, or sent to the client processes.
     "harness/run/plan.py:plan_run",
     "harness/other_systems/sql.py:SqlDatabase.identify",

@@ -1,0 +1,98 @@
+"""``check`` replaces a stored verdict only by one on the same history under the same options, or on request."""
+
+import json
+import shutil
+
+import pytest
+
+from quorumquake.harness.check.stored_run import read_results, why_kept
+from quorumquake.harness.cli import invoke
+from quorumquake.harness.core.verdict import Results, Verdict
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.run import run
+from quorumquake.harness.run.stored import judge_run
+
+WEAKER = ("--model", "snapshot-isolation")
+
+
+def failed_run(out, **options):
+    """Return the folder of a run whose write skew breaks the model that it asks for."""
+    spec = make_spec("append", seed=1, nemesis="none", time_limit=5, model="serializable", out=str(out), **options)
+    finished = run(plan_run(spec))
+    assert finished.code == 1
+    return finished.folder
+
+
+@pytest.fixture(scope="module")
+def original(tmp_path_factory):
+    return failed_run(tmp_path_factory.mktemp("runs"))
+
+
+@pytest.fixture
+def folder(original, tmp_path):
+    return RunFolder(shutil.copytree(original.path, tmp_path / "append" / "1"))
+
+
+def check(folder, *words):
+    return invoke(["check", str(folder.path), *words])
+
+
+def verdict_files(folder):
+    return {path: path.read_bytes() for name in ("results.json", "*.html") for path in folder.path.rglob(name)}
+
+
+def truncate(folder):
+    folder.history.write_bytes(b"".join(folder.history.read_bytes().splitlines(keepends=True)[:4]))
+
+
+@pytest.mark.long
+def test_other_options_print_a_verdict_and_store_nothing(folder, capsys):
+    before = verdict_files(folder)
+    assert check(folder, *WEAKER, "--format", "json") == 0
+    printed = capsys.readouterr()
+    assert json.loads(printed.out)["valid"] is True
+    assert "--save" in printed.err
+    assert verdict_files(folder) == before
+
+
+@pytest.mark.long
+def test_a_long_run_keeps_the_verdicts_of_its_epochs(tmp_path):
+    folder = failed_run(tmp_path, epoch_size=100)
+    before = verdict_files(folder)
+    assert check(folder, *WEAKER) == 0
+    assert verdict_files(folder) == before
+
+
+@pytest.mark.long
+def test_all_commands_agree_with_a_saved_verdict(folder, capsys):
+    assert check(folder, *WEAKER, "--save") == 0
+    page = folder.report.read_text()
+    assert "--model snapshot-isolation" in page
+    assert (check(folder), judge_run(folder)[0].valid, read_results(folder).valid) == (0, True, True)
+    assert invoke(["report", str(folder.path)]) == 0
+    assert "--model snapshot-isolation" in folder.report.read_text()
+    capsys.readouterr()
+    invoke(["list", "runs", "--out", str(folder.path.parents[1]), "--format", "json"])
+    assert list(json.loads(capsys.readouterr().out)["runs"].values()) == ["valid"]
+
+
+@pytest.mark.long
+def test_a_changed_history_replaces_the_verdict_only_on_request(folder, capsys):
+    before = verdict_files(folder)
+    truncate(folder)
+    assert check(folder) == 3
+    assert "history has changed" in capsys.readouterr().err
+    assert invoke(["report", str(folder.path)]) == 2
+    assert verdict_files(folder) == before
+    assert (check(folder, "--save"), check(folder), invoke(["report", str(folder.path)])) == (3, 3, 0)
+    assert "history has changed" in read_results(folder).warnings[-1]
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "is_kept"),
+    [([Verdict("a", "unknown")], True), ([Verdict("b", valid=True)], True), ([Verdict("a", valid=True)], False)],
+)
+def test_a_check_that_decides_less_keeps_the_stored_verdict(verdicts, is_kept):
+    stored = Results(stage="judged", valid=False, verdicts=[Verdict("a", valid=False)])
+    assert bool(why_kept(stored, Results(stage="judged", valid=verdicts[0].valid, verdicts=verdicts))) == is_kept
