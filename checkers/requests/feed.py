@@ -171,7 +171,8 @@ class _Follower:
         new, self._reported = self._found.anomalies[self._reported :], len(self._found.anomalies)
         for anomaly in new:
             words = f"In step {step}, {anomaly.explanation.removeprefix(f'{anomaly.name}: ')}"
-            yield Violation(anomaly.name, (step,), words, former_rule=former_rule * (former_rule != anomaly.name))
+            is_renamed = former_rule != anomaly.name
+            yield Violation(anomaly.name, (step,), words, former_rule=former_rule if is_renamed else "")
 
 
 def _ledger_of(history: History) -> Commits:

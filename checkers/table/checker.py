@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import itertools
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -18,8 +18,8 @@ from quorumquake.checkers.table.ledger import Accounts, Ledger, Transfer
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import FAIL, OK, Op
-from quorumquake.harness.core.selects import KIND_WORDS, PARTS, SELECT, TABLE, Part, Query, is_select
-from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.selects import KIND_WORDS, PARTS, SELECT, TABLE, Part, Query, is_select, kind_words
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
 
@@ -92,23 +92,30 @@ class TableChecker:
         self._names = names
 
     def check(self, history: Any, context: CheckContext) -> Verdict:
-        """Return the verdict. It is unknown unless a select after the faults was judged."""
+        """Return the verdict. It is unknown unless each kind of select was answered, and each answer was judged."""
         del context
         ops = [op for op in history.ops() if is_select(op)]
         selects = sorted((_parse(history, op) for op in ops if op.type == OK), key=lambda each: each.ts)
         evidence, ledger = FoundAnomalies(), Ledger(history, self._balances)
-        tally = Tally(refusals=dict(Counter(_refusals(ops)).most_common(5)))
-        doubt = "no select has succeeded after the faults"
+        tally = Tally(refusals=dict(Counter(filter(None, map(_refusal, ops))).most_common(5)))
+        has_final = False
         for select in selects:
             wrong = _judge(select, ledger)
             if wrong is None:
                 tally.in_doubt += 1
                 continue
             tally.add(select.query, select.parts)
-            doubt = "" if select.op.value.get("final") else doubt
+            has_final |= bool(select.op.value.get("final"))
             if wrong:
                 self._report(evidence, int(history.pair[select.op.index]), select, wrong[0])
-        return evidence.verdict(self.name, doubt, details=msgspec.to_builtins(tally))
+        refused = _always_refused(ops, selects)
+        doubts = [f"the stores answered no {kind_words(kind)}, and refused some" for kind in refused]
+        if tally.in_doubt:
+            doubts.append(f"{count(tally.in_doubt, 'select')} may be wrong: too many transfers had an unknown outcome")
+        if not has_final:
+            doubts.append("no select after the faults was judged")
+        shortfall = bool(doubts) and not refused
+        return evidence.verdict(self.name, "; ".join(doubts), details=msgspec.to_builtins(tally), shortfall=shortfall)
 
     def _report(self, evidence: FoundAnomalies, invocation: int, select: _Select, wrong: _Wrong) -> None:
         query, (part, difference, writer, is_certain) = select.query, wrong
@@ -139,9 +146,17 @@ def _parse(history: History, op: Op) -> _Select:
     return select
 
 
-def _refusals(ops: Sequence[Op]) -> Iterator[str]:
-    messages = (str(op.error[-1]) for op in ops if op.type == FAIL and isinstance(op.error, list))
-    return (each.removeprefix(_REFUSED) for each in messages if each.startswith(_REFUSED))
+def _refusal(op: Op) -> str:
+    """Return the message with which a store refused a select; empty if none did."""
+    message = str(op.error[-1]) if op.type == FAIL and isinstance(op.error, list) else ""
+    return message.removeprefix(_REFUSED) if message.startswith(_REFUSED) else ""
+
+
+def _always_refused(ops: Sequence[Op], answered: Sequence[_Select]) -> list[str]:
+    """Return the kinds of queries that a store has refused, and that none has answered."""
+    queries = (op.value[SELECT] for op in ops if _refusal(op))
+    refused = {str(query.get("kind")) for query in queries if isinstance(query, dict)}
+    return sorted(refused - {select.query.kind for select in answered})
 
 
 def _judge(select: _Select, ledger: Ledger) -> list[_Wrong] | None:

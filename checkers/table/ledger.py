@@ -55,7 +55,7 @@ class Transfer:
 
     @property
     def accounts(self) -> tuple[int, int]:
-        """Those that it takes from and pays into."""
+        """The account that pays, and the account that receives."""
         return self.value["from"], self.value["to"]
 
     def apply(self, accounts: Accounts) -> None:
@@ -108,7 +108,9 @@ def _seen_at(op: Op) -> int:
     """Return a timestamp at which the records that an operation has read were the newest ones; 0 if there is none."""
     if op.f == "transfer":
         return (op.value.get("commit_ts") or 1) - 1
-    return op.value.get("ts") or 0 if op.f in ("read", "readback") else 0
+    if op.f in ("read", "readback"):
+        return op.value.get("ts") or 0
+    return 0
 
 
 def _bound(unknown: Sequence[Transfer], transfers: Sequence[Transfer], sightings: Sequence[_Sighting]) -> None:

@@ -33,9 +33,9 @@ def select(ts, rows):
     return "read", OK, {"id": 1000 + ts, "accounts": [], "ts": ts, "final": True, "select": query, "parts": parts}
 
 
-def check(*calls):
+def check(*calls, error=None):
     ops = [
-        Op(0, 0, process, kind, f, value)
+        Op(0, 0, process, kind, f, value, error=error if kind == FAIL else None)
         for process, (f, outcome, value) in enumerate(calls)
         for kind in (INVOKE, outcome)
     ]
@@ -76,3 +76,15 @@ def test_with_too_many_unknown_outcomes_a_select_is_not_judged():
     verdict = check(transfer(), *others, select(50, AFTER))
     assert (verdict.valid, verdict.details["in_doubt"]) == ("unknown", 1)
     assert check(transfer(), *others, select(50, BEFORE)).valid is True
+
+
+def test_a_right_select_does_not_make_up_for_one_that_was_not_judged():
+    others = [transfer(number, accounts=(2, 3)) for number in range(1, MOST_IN_DOUBT + 2)]
+    assert check(*others, select(50, (BEFORE[0], [1, 99, 0])), select(60, BEFORE)).valid == "unknown"
+
+
+@pytest.mark.parametrize(("kind", "valid"), [("lookup", "unknown"), ("rows", True)])
+def test_a_kind_of_select_that_is_always_refused_leaves_the_run_unknown(kind, valid):
+    refused = "read", FAIL, {"id": 1, "accounts": [], "select": {"kind": kind, "ranges": [[0, 2]]}}
+    verdict = check(refused, select(60, BEFORE), error=["error", "the store refused the query: unsupported"])
+    assert (verdict.valid, bool(verdict.shortfall)) == (valid, False)
