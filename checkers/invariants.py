@@ -22,6 +22,10 @@ class Undecided(Exception):
     """Raised by the function of an ``Invariant`` if the history proves nothing; the text says why."""
 
 
+class Suspected(Undecided):
+    """The history proves nothing, but something in it looks wrong. No search forgives that."""
+
+
 class Invariant:
     """A checker that reports what its function yields.
 
@@ -50,15 +54,15 @@ class Invariant:
         """Run the function on the history, and report its findings. If it raises ``Undecided``, nothing is proved."""
         del context
         evidence = FoundAnomalies()
-        note = ""
+        note, shortfall = "", False
         try:
             for finding in self._find(history):
                 evidence.add(finding[0], _explain, history, *finding[1:])
         except Undecided as reason:
-            note = str(reason)
+            note, shortfall = str(reason), not isinstance(reason, Suspected)
         details = {MEASURED: self._measure(history)} if self._measure and not note else {}
         rest = True if self._finds_all and not note else "unknown"
-        return evidence.verdict(self.name, note, details=details, rest=rest)
+        return evidence.verdict(self.name, note, details=details, rest=rest, shortfall=shortfall)
 
 
 def _explain(history: HistoryLike, ops: Sequence[int], text: str, facts: Facts = NO_FACTS) -> Explained:

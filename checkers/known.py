@@ -99,7 +99,8 @@ def _decided_by_rest(verdict: Verdict) -> Verdict:
     if verdict.rest is True:
         return replace(verdict, valid=True, note="" if verdict.checker in CLIENT_CHECKERS else verdict.note)
     hidden = f"the known anomalies of {verdict.checker} may hide others"
-    return replace(verdict, valid=verdict.rest, note="; ".join(filter(None, (verdict.note, hidden))))
+    note = "; ".join(filter(None, (verdict.note, hidden)))
+    return replace(verdict, valid=verdict.rest, note=note, shortfall=verdict.shortfall or not verdict.note)
 
 
 def are_allowed(left: Sequence[Anomaly], counts: dict[str, int], asked: Iterable[str]) -> bool:

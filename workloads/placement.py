@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from quorumquake.checkers.invariants import Finding, Invariant, Undecided
+from quorumquake.checkers.invariants import Finding, Invariant, Suspected
 from quorumquake.cluster.api import PLACE_REPLICAS, Store
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
@@ -117,4 +117,4 @@ def find_misplaced(history: History) -> Iterator[Finding]:
                 text = f"region {region.region} had its replicas in {where}, instead of one in each zone"
                 yield "misplaced-replica", [op.index], text, Facts(regions=(region.region,))
     if not first:
-        raise Undecided("PD never satisfied the placement rules")
+        raise Suspected("PD never satisfied the placement rules")

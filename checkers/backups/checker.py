@@ -71,7 +71,9 @@ def judge(entries: Sequence[backups.Entry], *, is_bank: bool = False) -> Verdict
     details = _details(entries, versions, log, copies, is_bank=is_bank)
     if not doubt and not found.counts:
         details[MEASURED] = _summary(details)
-    return found.verdict(NAME, doubt, details=details)
+    has_too_little = copies.unjudged or all(each.commit_ts > log.checkpoint for each in versions.writes)
+    shortfall = bool(has_too_little and not stuck and _all(Complete, entries))
+    return found.verdict(NAME, doubt, details=details, shortfall=shortfall)
 
 
 def _why_incomplete(entries: Sequence[backups.Entry], versions: Versions, log: LogCheck, copies: CopyCheck) -> str:

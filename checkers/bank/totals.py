@@ -46,7 +46,7 @@ class SameTotal:
         reads = calls_of(history, "read")
         at = np.sort(reads.completed[reads.outcome == OK_CODE])
         if not len(at):
-            return Verdict(self.name, "unknown", note="no read of the balances succeeded")
+            return Verdict(self.name, "unknown", note="no read of the balances succeeded", shortfall=True)
         balance = history.rows["balance"]
         missing = balance == NIL
         running = running_total(np.where(missing, 0, balance))
@@ -97,6 +97,7 @@ class SameTotal:
             details={"reads": len(at), "total": total, "only_bounds": limits.unsearched},
             note="" if valid is False else limits.doubt or (bounded if limits.unsearched else ""),
             assumed=list(limits.unchecked),
+            shortfall=bool(limits.doubt),
         )
 
 

@@ -44,7 +44,9 @@ class CounterChecker:
         reads = reads.where(reads.outcome == OK_CODE)
         details = {"adds": len(adds.invoked), "reads": len(reads.invoked)}
         if not len(reads.invoked):
-            return Verdict(self.name, "unknown", details=details, note="no read of the counter succeeded")
+            return Verdict(
+                self.name, "unknown", details=details, note="no read of the counter succeeded", shortfall=True
+            )
         value = history.fields["amount"][reads.completed]
         note = NOT_READ if none_follows(adds, reads) and not value.any() else ""
         since = reads.invoked
@@ -72,7 +74,9 @@ class CounterChecker:
         if not evidence.counts and not is_eventual:
             note = _check_direction(history, adds, reads, evidence) or note
         details["widest"] = int((sums.high - sums.low).max())
-        verdict = evidence.verdict(self.name, note, details=details, assumed=unread_adds(adds, reads))
+        verdict = evidence.verdict(
+            self.name, note, details=details, assumed=unread_adds(adds, reads), shortfall=bool(note)
+        )
         verdict.models = {EVENTUAL: verdict.valid} if is_eventual else {}
         verdict.note = "" if evidence.counts else note
         return verdict

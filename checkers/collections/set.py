@@ -55,7 +55,7 @@ class SetElements:
         total = max(total, 1)
         details = {"elements": total, "acknowledged": int((adds.outcome == OK_CODE).sum()), "reads": len(reads.invoked)}
         if not len(reads.invoked):
-            return Verdict(self.name, "unknown", details=details, note="no read of the set succeeded")
+            return Verdict(self.name, "unknown", details=details, note="no read of the set succeeded", shortfall=True)
 
         evidence = FoundAnomalies()
         explain = _SetExplanations(history, adds, added, reads)
@@ -88,6 +88,7 @@ class SetElements:
             note="" if evidence.counts else note,
             rest="unknown" if note or LINEARIZABLE in context.asked else True,
             assumed=unread_adds(adds, reads),
+            shortfall=bool(note),
         )
 
 

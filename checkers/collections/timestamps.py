@@ -31,7 +31,9 @@ class TimestampChecker:
         physical, logical = (history.fields[name][calls.completed] for name in ("physical", "logical"))
         details = {"timestamps": len(physical)}
         if not len(physical):
-            return Verdict(self.name, "unknown", details=details, note="no request for a timestamp succeeded")
+            return Verdict(
+                self.name, "unknown", details=details, note="no request for a timestamp succeeded", shortfall=True
+            )
         order = np.lexsort((logical, physical))
         is_new = first_of_each(physical[order], logical[order])
         rank = np.empty(len(order), np.int64)

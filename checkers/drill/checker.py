@@ -75,7 +75,13 @@ class DrillChecker:
             note = f"the drill was asked for {listed([row.failure for row in missed])}, but {missed[0].why}"
         elif all(row.state == "skipped" for row in table.rows) and not note:
             note = f"no failure could be tried: {table.rows[0].why}"
-        return Verdict(self.name, "unknown" if note else True, details={"table": msgspec.to_builtins(table)}, note=note)
+        return Verdict(
+            self.name,
+            "unknown" if note else True,
+            details={"table": msgspec.to_builtins(table)},
+            note=note,
+            shortfall=not record.damage,
+        )
 
 
 class _Drill:

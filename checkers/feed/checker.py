@@ -31,6 +31,9 @@ from quorumquake.harness.system.tuning import no_garbage_collection
 NAME: Final = "change-feed"
 KEPT_NS: Final = 60 * SECOND  # three times as long as an operation may take
 POINTS: Final = 400  # of a curve in the report
+_NO_COMMIT: Final = "no transaction committed, so the change feed had nothing to send"
+_TOO_LATE: Final = "the change feed did not advance before the main phase ended"
+_TOO_LITTLE: Final = (_NO_COMMIT, _TOO_LATE)
 
 
 class FeedChecker:
@@ -60,7 +63,7 @@ class FeedChecker:
                 reading.doubt = f"{feed.FEED.name} is unusable from line {self._entries.line:,} on: {error}"
             details = reading.finish()
         reading.found.link(cast("History", history))
-        return reading.found.verdict(NAME, reading.doubt, details=details)
+        return reading.found.verdict(NAME, reading.doubt, details=details, shortfall=reading.doubt in _TOO_LITTLE)
 
 
 def anomalies_in(entries: Iterable[feed.Entry]) -> list[Anomaly]:
@@ -244,8 +247,8 @@ class _Reading:
         if not self._is_complete:
             return "the record of the change feed ends before its last snapshot"
         if not self._commits.taken:
-            return "no transaction committed, so the change feed had nothing to send"
-        return "" if self._advanced_under_load else "the change feed did not advance before the main phase ended"
+            return _NO_COMMIT
+        return "" if self._advanced_under_load else _TOO_LATE
 
 
 def _all_arrived(commits: int) -> str:

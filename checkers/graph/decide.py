@@ -205,6 +205,7 @@ def judge_graph(
     return Verdict(
         name,
         valid=answer(models, context.asked),
+        shortfall=answer(models, context.asked) == "unknown",
         anomalies=anomalies,
         counts=dict(counts),
         models=models,

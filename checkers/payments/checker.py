@@ -49,7 +49,7 @@ class AuditChecker:
         audit = audit_of(history)
         found = FoundAnomalies()
         if not audit.pages:
-            return found.verdict(self.name, audit.doubt)
+            return found.verdict(self.name, audit.doubt, shortfall=True)
         tell = _Narrator(history, audit)
         is_shown = audit.has_debit | audit.has_credit
         is_judged = ~_dropped_by_client(history, audit, context) & ~audit.is_closed
@@ -72,7 +72,7 @@ class AuditChecker:
             "in_doubt": int(in_doubt.sum()),
             "committed_in_doubt": int((in_doubt & is_shown).sum()),
         }
-        verdict = found.verdict(self.name, audit.doubt, details=details)
+        verdict = found.verdict(self.name, audit.doubt, details=details, shortfall=bool(audit.doubt))
         if (lost := details["lost"]) and not audit.is_closed[is_lost].all():
             verdict.note = f"the audit misses {count(lost, 'acknowledged transfer')}, with {money:,} in all"
         return verdict

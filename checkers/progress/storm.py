@@ -55,7 +55,9 @@ class StormChecker:
             add_timed(found, "serving-removed-replica", text, each.time, each.time, facts=facts)
         details = _totals(programs) | _logged_events(self._folder)
         details[MEASURED] = _summary(details)
-        return found.verdict(STORM, failure or _doubt(details, history), details=details)
+        doubt = failure or _why_unhealed(details, history)
+        lack = _why_too_little(details)
+        return found.verdict(STORM, doubt or lack, details=details, shortfall=bool(lack) and not doubt)
 
 
 def _totals(programs: Sequence[RangeProgram]) -> dict[str, Any]:
@@ -72,12 +74,16 @@ def _totals(programs: Sequence[RangeProgram]) -> dict[str, Any]:
     }
 
 
-def _doubt(totals: dict[str, Any], history: History) -> str:
+def _why_unhealed(totals: dict[str, Any], history: History) -> str:
     outcomes = totals["outcomes"]
     has_settled = any(op.f == SETTLE and op.value and not op.value.get("unsettled") for op in history.nemesis_ops())
     if (open_ranges := outcomes.get("parked", 0) + outcomes.get("unfinished", 0)) and not has_settled:
         return f"nothing shows that {count(open_ranges, 'range')} healed after the storm"
-    if not outcomes.get("healed"):
+    return ""
+
+
+def _why_too_little(totals: dict[str, Any]) -> str:
+    if not totals["outcomes"].get("healed"):
         return "no range healed after a program without a restart of a store: raise --time-limit"
     return "" if totals["steps_done"] else "no step of a program had its effect"
 

@@ -299,6 +299,7 @@ def verdict_on(
         counts=dict(evidence.counts),
         models=models,
         note="; ".join(left),
+        shortfall=answer(models, context.asked) == "unknown",
     )
 
 

@@ -88,7 +88,7 @@ class RepeatedWrites:
         twice = judged.details["keys_broken"]
         details = {"denied_swaps": len(denied), "keys_written_twice": twice}
         if not evidence.counts:
-            return evidence.verdict(self.name, judged.note, details=details)
+            return evidence.verdict(self.name, judged.note, details=details, shortfall=True)
         effects = (
             f"it reported {count(len(denied), 'swap')} as not swapped" if denied else "",
             f"a write took effect twice on {count(twice, 'key')}" if twice else "",

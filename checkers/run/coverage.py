@@ -192,6 +192,7 @@ class Coverage:
             valid="unknown" if reasons else True,
             details=details,
             note="; ".join(reasons) or proofs.note(),
+            shortfall=not mistake,
         )
 
     def _has_overlap(self, history: History, begin_of_final: int) -> bool:

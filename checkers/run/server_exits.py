@@ -87,6 +87,7 @@ class ServerExits:
             details={"exits": msgspec.to_builtins(exits)},
             note="; ".join(notes),
             rest="unknown" if down else True,
+            shortfall=bool(down) and not (others or doubted),  # a crashed server stayed down
         )
 
 

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.invariants import Finding, Undecided
+from quorumquake.checkers.invariants import Finding, Suspected, Undecided
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import SETTLE, Op
 from quorumquake.harness.core.settling import SettleResult
@@ -31,7 +31,7 @@ def _read_settle(history: History) -> tuple[Op, Op, SettleResult]:
     try:
         return entries[0], entries[-1], msgspec.convert(entries[-1].value, SettleResult)
     except msgspec.ValidationError as error:
-        raise Undecided(f"the wait for regions and locks has no result: {entries[-1].error or error}") from None
+        raise Suspected(f"the wait for regions and locks has no result: {entries[-1].error or error}") from None
 
 
 def had_probes(history: History) -> bool:
@@ -52,7 +52,7 @@ def find_stuck_locks(history: History) -> Iterator[Finding]:
         if more := len(result.unsettled) - len(named):
             named.append(f"and {more} more")
         waited_s = (completion.time - invocation.time) / SECOND
-        raise Undecided(f"the healed cluster did not settle in {waited_s:.0f} s: {'; '.join(named)}")
+        raise Suspected(f"the healed cluster did not settle in {waited_s:.0f} s: {'; '.join(named)}")
 
 
 def describe_settling(history: History) -> str:

@@ -46,6 +46,7 @@ def _overview(folder: Path) -> SearchOverview:
     if kind_of_search(folder) == RUNS_IN_MEMORY:
         simulated = read_tally(folder, SimulatedTally)
         simulated.locate(folder)
+        simulated.note_missed()
         return search_overview(simulated.summary, simulated.code)
     tally = read_tally(folder, RoundsTally)
     return rounds_overview(summarise_search(folder, tally, code_of_search(tally)))

@@ -16,13 +16,14 @@ from quorumquake.checkers.run.outline import compared_reads
 from quorumquake.checkers.run.reads import measure_reads
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.harness.check.findings import failure_finding, findings_of, reported_findings
+from quorumquake.harness.check.findings import failure_finding, findings_of, only_falls_short, reported_findings
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError, describe
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.op import WORKLOAD_ERROR
-from quorumquake.harness.core.verdict import code_of
+from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE
+from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.outcomes.trial import Effort, RunOutcome
 from quorumquake.harness.run.live import simulate_run
@@ -125,7 +126,7 @@ def _info_errors(finished: Finished) -> dict[str, int]:
 
 @dataclass(frozen=True)
 class SimulatedTrial(Trial):
-    """A simulated run that leaves no folder. It has at most one finding, and none if it is unknown.
+    """A simulated run that leaves no folder. It has at most one finding, and none if it only fell short of a verdict.
 
     Its measures are the numbers of ``operations`` and of ``unknown`` outcomes.
     """
@@ -138,9 +139,10 @@ class SimulatedTrial(Trial):
         history = simulate_run(plan)
         results = judge(history, self.spec)
         # One run may prove little, because its faults last long. The search as a whole has enough operations.
-        valid = merge([verdict for verdict in results.verdicts if verdict.checker != Coverage.name])
-        findings = findings_of(results)[:1] if valid is False else []
-        if not findings and (mistake := _mistake_in(history)):
+        verdicts = [verdict for verdict in results.verdicts if verdict.checker != Coverage.name]
+        valid = merge(verdicts)
+        findings = [] if only_falls_short(verdicts, results.asked) else findings_of(results)[:1]
+        if valid is not False and (mistake := _mistake_in(history)):
             raise UsageError(mistake)
         of_clients = history.type[history.process >= 0]
         counts = {"operations": of_clients == INVOKE_CODE, "unknown": of_clients == INFO_CODE}
@@ -148,7 +150,8 @@ class SimulatedTrial(Trial):
             code_of(valid),
             folder="",
             headline="",
-            summary=first_finding(results) if findings and results.anomalies() else "",
+            summary=_summary_of(results, findings[0]) if findings else "",
+            faults=dict(Counter(fault.kind for fault in faults_of(history) if fault.verified)),
             measures={name: int(each.sum()) for name, each in counts.items()},
             findings=findings,
             states=dict(facilities_of(plan.cluster).reached),
@@ -159,6 +162,10 @@ class SimulatedTrial(Trial):
         outcome = failed_outcome(error)
         outcome.findings = [Finding(type(error).__name__, "", outcome.summary)]
         return outcome
+
+
+def _summary_of(results: Results, finding: Finding) -> str:
+    return first_finding(results) if results.valid is False and results.anomalies() else finding.summary
 
 
 def _mistake_in(history: History) -> str:

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import ANOMALIES, failing_option
+from quorumquake.checkers.known import are_allowed
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.panics import SIGNATURE, panic_signature
 from quorumquake.harness.core.text import printable
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.reports.wording import leading_first, note_of
 
 WRONG_DATA: Final = "wrong data"
@@ -67,6 +69,18 @@ def findings_of(results: Results) -> list[Finding]:
     if results.failure and results.valid is not False:
         return [failure_finding(results.failure)]
     return [_unexplained(results)]
+
+
+def only_falls_short(verdicts: Iterable[Verdict], asked: Sequence[str]) -> bool:
+    """Return whether each verdict that is not valid only lacks operations, faults or time, and saw nothing wrong.
+
+    ``asked`` has the models of the run, which may allow some anomalies.
+    """
+    undecided = (each for each in verdicts if each.valid is not True)
+    return all(
+        each.valid == "unknown" and each.shortfall and are_allowed(each.anomalies, each.counts, asked)
+        for each in undecided
+    )
 
 
 def reported_findings(results: Results) -> list[Finding]:

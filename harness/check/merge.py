@@ -85,6 +85,9 @@ class Merger:
         shown = Counter(anomaly.name for anomaly in old.anomalies)
         old.anomalies += [anomaly for anomaly in new.anomalies if shown[anomaly.name] < SHOWN_OF_EACH]
         old.note = new.note if (_WEIGHT[new.valid], bool(new.note)) > (_WEIGHT[old.valid], bool(old.note)) else old.note
+        old.shortfall = all(each.shortfall for each in (old, new) if each.valid is not True) and (
+            old.shortfall or new.shortfall
+        )
         old.valid = worst([old.valid, new.valid])
         old.rest = worst([old.rest, new.rest])
         old.counts = dict(Counter(old.counts) + Counter(new.counts))

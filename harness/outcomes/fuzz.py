@@ -20,7 +20,7 @@ from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.steps import SUBSCRIBE
-from quorumquake.harness.core.text import count
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
 from quorumquake.harness.outcomes.crash import Crash, as_in_a_run
 from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
@@ -62,6 +62,7 @@ class FuzzResult(msgspec.Struct):
         diverged: how many programs were compared only in part, because a difference led to different requests.
         not_compared: the call and the field of each difference that was ignored, because one build may lack the field.
         excuses_base: whether an anomaly that only the other build has is merely reported.
+        only_fell_short: whether it is unknown only for too few programs, steps or faults, or for an accepted crash.
     """
 
     cluster: str
@@ -106,6 +107,7 @@ class FuzzResult(msgspec.Struct):
     crowding: str = ""
     has_facts: bool = True
     excuses_base: bool = False
+    only_fell_short: bool = False
 
     def __post_init__(self) -> None:
         if self.client_anomalies not in _OF_LIBRARY:
@@ -208,10 +210,12 @@ class FuzzResult(msgspec.Struct):
         client_ended: bool,
         only_new: bool = False,
         is_continued_after_crash: bool = False,
+        missed: Sequence[str] = (),
     ) -> None:
         """Apply ``--known``, ``--only-new`` and ``--client-anomalies``, and set ``exit_code`` and ``headline``.
 
-        ``client_ended`` says that the client crashed, so the result cannot be valid.
+        ``client_ended`` says that the client crashed, so the result cannot be valid. ``missed`` has the options
+        that the user named, and that no program had.
         """
         self._accept(entries, only_new=only_new)
         advisory = {"broken-rules": self.broken_rules, "changes": self.changes}
@@ -234,6 +238,8 @@ class FuzzResult(msgspec.Struct):
         of_base = any(each.finding.only_reported and not failing_option(each.finding.name) for each in self.listed())
         doubts = [f"{it.anomaly} on a crowded machine ({it.crowding})" for it in new if it.exit_code and it.crowding]
         is_cut_short = self.crashes and not is_continued_after_crash
+        is_feed_stuck = 2 * self.steps.get(SUBSCRIBE, 0) < self.subscriptions
+        is_unstable = self.unstable > MOST_UNSTABLE * self.drawn
         ends = (  # the worst first
             (has_new_crash, ExitCode.ANOMALY, "Anomaly found: a server crashed"),
             (anomalies, ExitCode.ANOMALY, f"Anomaly found: {count(anomalies, 'program')} broke a promise"),
@@ -246,16 +252,19 @@ class FuzzResult(msgspec.Struct):
             (unproved, ExitCode.UNKNOWN, "Unknown: TiKV broke a rule, and nothing shows whether a known bug did that"),
             (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
             (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),
-            (self.unstable > MOST_UNSTABLE * self.drawn, ExitCode.UNKNOWN, "Unknown: too many programs were unstable"),
+            (is_unstable, ExitCode.UNKNOWN, "Unknown: too many programs were unstable"),
             (not self.steps, ExitCode.UNKNOWN, "Unknown: no step succeeded"),
-            (2 * self.steps.get(SUBSCRIBE, 0) < self.subscriptions, ExitCode.UNKNOWN, "Unknown: the feed stood still"),
+            (is_feed_stuck, ExitCode.UNKNOWN, "Unknown: the feed stood still"),
             (self.faults and not any(self.faults.values()), ExitCode.UNKNOWN, "Unknown: no fault was verified"),
+            (missed, ExitCode.UNKNOWN, f"Unknown: no program had {listed(missed)}"),
             (changes, ExitCode.VALID, f"Valid, with {changes} since {self.against}"),
             (of_base, ExitCode.VALID, f"Valid, but {OTHER_BUILD} has an anomaly"),
             (any(each.is_only_reported for each in new), ExitCode.VALID, "Valid, but TiKV broke a rule"),
             (True, ExitCode.VALID, "Valid: no anomaly found" + (" but the accepted ones" if self.findings else "")),
         )
         self.exit_code, self.headline = next((int(code), words) for holds, code, words in ends if holds)
+        is_suspicious = client_ended or is_feed_stuck or is_unstable or any(each.exit_code for each in new)
+        self.only_fell_short = self.exit_code == ExitCode.UNKNOWN and not is_suspicious
 
 
 def _apart(finding: Finding) -> Finding:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from pathlib import Path
 
 import msgspec
@@ -9,7 +10,7 @@ import msgspec
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.text import count
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.outcomes.listed import ListedFinding
 from quorumquake.harness.outcomes.trial import RunOutcome, verdict_counts
 
@@ -50,6 +51,8 @@ class SearchSummary(msgspec.Struct):
         reached: in how many runs the cluster reached each state.
         interrupted: whether a signal ended the search.
         folder: the folder of the search; empty if it could not be made.
+        faults: how many faults of each kind the valid runs have verified; None in the searches of older releases.
+        missed: the nemeses that the user has named, and that none of these runs had.
         tested: the cluster, in words, as in the summary of a search on real servers.
     """
 
@@ -63,6 +66,8 @@ class SearchSummary(msgspec.Struct):
     findings: list[SearchFinding] = []
     interrupted: bool = False
     folder: str = ""
+    faults: dict[str, int] | None = None
+    missed: list[str] = []
     tested: str = "a simulated cluster"
 
     def add(self, outcome: RunOutcome) -> None:
@@ -71,13 +76,18 @@ class SearchSummary(msgspec.Struct):
         self.verdicts[outcome.verdict] = self.verdicts.get(outcome.verdict, 0) + 1
         self.operations += int(outcome.measures.get("operations", 0))
         self.unknown += int(outcome.measures.get("unknown", 0))
+        verified = outcome.faults if outcome.code == ExitCode.VALID else {}
+        self.faults = dict(Counter(self.faults) + Counter(verified))
         for state in outcome.states or ():
             self.reached[state] = self.reached.get(state, 0) + 1
 
     def headline(self) -> str:
         """Count the runs by verdict in one line, and name their anomalies."""
         found = [each.name for each in self.findings if each.code == ExitCode.ANOMALY]
-        return f"{count(self.runs, 'run')} on a simulated cluster: {verdict_counts(self.verdicts, found) or 'none'}"
+        words = f"{count(self.runs, 'run')} on a simulated cluster: {verdict_counts(self.verdicts, found) or 'none'}"
+        if self.missed and not self.findings:
+            return f"{words}, but the search is unknown: no valid run had {listed(self.missed)}"
+        return words
 
     def state_count(self) -> str:
         """Say how many of the rare states the runs have reached."""

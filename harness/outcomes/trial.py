@@ -80,6 +80,7 @@ class RunOutcome(msgspec.Struct):
         effort: how hard the run has tested; unset if the trial has no run folder.
         drill: only if this is no run, but the verdict on the runs of a drill: its table and its limits.
         crowding: as in ``Results``.
+        only_fell_short: set if a trial of a search is unknown, but saw nothing wrong.
         dropped: only if this is no run, but the verdict on a gate's budget: the names of the runs that it dropped.
     """
 
@@ -105,6 +106,7 @@ class RunOutcome(msgspec.Struct):
     effort: Effort | msgspec.UnsetType = msgspec.UNSET
     drill: DrillResult | msgspec.UnsetType = msgspec.UNSET
     crowding: str | msgspec.UnsetType = msgspec.UNSET
+    only_fell_short: bool | msgspec.UnsetType = msgspec.UNSET
     dropped: list[str] | msgspec.UnsetType = msgspec.UNSET
 
     @property

@@ -59,7 +59,9 @@ class DisasterChecker:
         record = DrillRecord(self._entries)
         name = next((each for each in record.started if each in DISASTERS), None)
         if name is None or record.struck is None:
-            return Verdict(self.name, "unknown", note=record.damage or "no disaster took place")
+            return Verdict(
+                self.name, "unknown", note=record.damage or "no disaster took place", shortfall=not record.damage
+            )
         judge = _Judge(history, record, name)
         judge.acknowledgements()
         judge.recovery(self._workload)

@@ -33,6 +33,7 @@ from quorumquake.harness.campaigns.fuzz.calm import confirm_lost_locks
 from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials, breakdown_finding
 from quorumquake.harness.campaigns.fuzz.faults import ProgramFaults
 from quorumquake.harness.campaigns.fuzz.finding_folders import FindingFolders
+from quorumquake.harness.campaigns.fuzz.missed import missed_options
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.campaigns.fuzz.servers import record_settings, resolve_left_locks, versions_of
@@ -301,5 +302,6 @@ class FuzzSession:
             client_ended=self._tally.client_ended,
             only_new=self._spec.only_new,
             is_continued_after_crash=self.goes_on_after_crash or not self._watched.crashes,
+            missed=() if self._policy.is_round else missed_options(self._spec, result),
         )
         return result

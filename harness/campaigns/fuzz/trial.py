@@ -99,4 +99,5 @@ def outcome_of_programs(result: FuzzResult) -> RunOutcome:
         known=result.known,
         findings=findings,
         crowding=result.crowding or UNSET,
+        only_fell_short=result.only_fell_short or UNSET,
     )

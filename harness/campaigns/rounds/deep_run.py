@@ -12,17 +12,16 @@ import msgspec
 
 from quorumquake.checkers.crowding import doubted_in
 from quorumquake.cluster.tikv.releases import OLDEST, is_older
-from quorumquake.harness.campaigns.rounds.choices import RAW
 from quorumquake.harness.campaigns.rounds.groups import why_no_data
 from quorumquake.harness.campaigns.rounds.order import RoundOrder, failed_round, folder_in
 from quorumquake.harness.campaigns.rounds.release import without_lacking
 from quorumquake.harness.campaigns.rounds.sort import Repeat, Sort
 from quorumquake.harness.campaigns.rounds.states import watch_metrics
 from quorumquake.harness.campaigns.rounds.tally import Round
-from quorumquake.harness.check.findings import findings_of, reported_findings
+from quorumquake.harness.check.findings import findings_of, only_falls_short, reported_findings
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.given_options import read_options
-from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, QuorumquakeError
 from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.interfaces import Watcher
@@ -116,8 +115,6 @@ def round_spec(order: RoundOrder) -> RunSpec:
     given = dict((order if records_messages else order.without_rules()).given)
     given.pop("known", None)  # the order has its entries
     options = {**recipe.options, **given, **_IN_EVERY_ROUND}
-    if recipe.workload == RAW and given.keys().isdisjoint(CLIENT):  # any kill can make client-go repeat a raw write
-        options.setdefault("client-anomalies", "ignore")
     options |= {"seed": recipe.seed, "nemesis": recipe.nemeses, "time-limit": order.length_s}
     options["workload-opt"] = {**recipe.workload_options, **given.get("workload-opt", {})}
     spec = spec_of(recipe.workload, read_options(options, RUN | SERVERS), {}, may_choose_rate=True)
@@ -173,6 +170,7 @@ def summarise_run(order: RoundOrder, finished: Finished) -> Round:
         ended.code = ExitCode.UNKNOWN
         ended.findings = [Finding(UNKNOWN, "no fault", "no fault of the round was verified")]
     ended.findings += reported_findings(results)
+    ended.only_fell_short = ended.code == ExitCode.UNKNOWN and only_falls_short(results.verdicts, results.asked)
     ended.crowding, ended.doubted = results.crowding or "", doubted_in(results)
     if results.rules:
         ended.messages, ended.rule_checks = results.rules.messages, results.rules.checked

@@ -6,10 +6,28 @@ A new sort needs nothing here.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import Final
 
 import msgspec
 
 from quorumquake.harness.campaigns.tally import Count, Tally
+from quorumquake.harness.core.finding import UNKNOWN, Finding
+
+# How the signatures of 0.6.0 and older releases begin if a round had too few operations or faults, or a known crash.
+_SHORTFALLS: Final = (
+    "coverage coverage:",
+    "no fault",
+    "Unknown: too few programs",
+    "Unknown: no step succeeded",
+    "Unknown: no fault was verified",
+    "Unknown: a known crash ended",
+)
+
+
+def older_round_fell_short(findings: Sequence[Finding]) -> bool:
+    """Return ``Round.only_fell_short`` for a tally that lacks it, and has only the signatures of its findings."""
+    reasons = (each for each in findings if not each.only_reported)
+    return all(each.name == UNKNOWN and each.signature.startswith(_SHORTFALLS) for each in reasons)
 
 
 def sort_of_older_round(workload: str, nemeses: Sequence[str], theme: str) -> str:

@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from quorumquake.harness.campaigns.forgiveness import may_forgive
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.choices import SINGLE_REQUESTS
 from quorumquake.harness.campaigns.rounds.draw import untried_sorts
@@ -36,16 +37,18 @@ from quorumquake.harness.outcomes.rounds import (
     SharedTrait,
 )
 from quorumquake.harness.outcomes.trial import verdict_of
+from quorumquake.nemesis.registry import NemesisOption
+from quorumquake.reports.rounds import round_numbers
 
-_UNKNOWN_ONE_IN: Final = 5  # rounds may be unknown in a valid search
 _TRAITS: Final = 6  # the most that a finding names
 _BY_CHANCE: Final = 0.05  # the accepted risk that a finding names a trait which has nothing to do with it
 
 
 def code_of_rounds(rounds: Sequence[Round]) -> ExitCode:
-    """Return the worst exit code of the rounds, but let a few unknown rounds pass."""
+    """Return the worst exit code of the rounds, but let a few unknown rounds pass if none saw anything wrong."""
     codes = [each.code for each in rounds]
-    if _UNKNOWN_ONE_IN * codes.count(ExitCode.UNKNOWN) <= len(codes):
+    suspicious = sum(each.is_suspicious for each in rounds)
+    if may_forgive(codes.count(ExitCode.UNKNOWN), suspicious=suspicious, trials=len(codes)):
         codes = [code for code in codes if code != ExitCode.UNKNOWN]
     return worst_code(codes)
 
@@ -58,16 +61,40 @@ def code_of_search(tally: RoundsTally) -> ExitCode:
 
 def why_blind(tally: RoundsTally) -> list[str]:
     """Return why valid rounds do not make the search valid."""
-    reasons = []
+    reasons = [f"no round with a verdict had {each}" for each in _missed(tally)]
     if tally.given.get("broken-rules") == "fail" and not any(each.rule_checks for each in tally.rounds):
         reasons.append(NO_RULE_CHECKED)
     if tally.lockstep and not _in_lockstep(tally):
         reasons.append(NOT_COMPARED)
     doubted = dict.fromkeys(name for each in tally.rounds for name in each.doubted)
     reasons += [f"a round had {name} on a crowded machine: repeat it on a calm one" for name in doubted]
+    if suspicious := [each.number for each in tally.rounds if each.is_suspicious and not each.doubted]:
+        reasons.append(f"the unknown {round_numbers(suspicious)} may have seen something wrong")
     if (changed := _changed_lines(tally)) and changed.is_untested:
         reasons.append(NOT_SEEN if changed.lost or changed.why_unmeasured else NOT_RUN)
     return reasons
+
+
+def _missed(tally: RoundsTally) -> list[str]:
+    """Return the workload, the nemeses and the checks that the user has named, and that no judged round had."""
+    given = tally.given
+    judged = [each for each in tally.rounds if each.has_verdict]
+    if not judged:  # the search is not valid anyway
+        return []
+    tested = _tested_nemeses(judged)
+    missed = [f"--nemesis {name}" for name in NemesisOption.of(given.get("nemesis", ())).named if name not in tested]
+    if tally.workload and all(each.recipe.workload != tally.workload for each in judged):
+        missed.append(f"the workload {tally.workload}")
+    if given.get("record-messages") and not any(each.rule_checks for each in judged):
+        missed.append("--record-messages")
+    # A run with this option has a verdict only if it has judged its leaks, but programs judge none.
+    if given.get("leaks") == "fail" and all(sort_of(each.recipe).trials != "runs" for each in judged):
+        missed.append("--leaks fail")
+    return missed
+
+
+def _tested_nemeses(judged: Sequence[Round]) -> set[str]:
+    return {name for each in judged for name in each.recipe.nemeses if name not in each.unverified}
 
 
 def _changed_lines(tally: RoundsTally) -> ChangedLines | None:
@@ -90,8 +117,7 @@ def summarise_search(
     for each in rounds:
         reached.update(each.reached)
         faults.update(each.faults)
-    judged = [each for each in rounds if each.has_verdict]
-    tested = {name for each in judged for name in each.recipe.nemeses if name not in each.unverified}
+    tested = _tested_nemeses([each for each in rounds if each.has_verdict])
     harm = harm_words(tally)
     progress = list(map(_progress_of, rounds, new_states(rounds)))
     return RoundsSummary(

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from quorumquake.harness.campaigns.rounds.older_tallies import TallyBySort, sort_of_older_round
+from quorumquake.harness.campaigns.rounds.older_tallies import TallyBySort, older_round_fell_short, sort_of_older_round
 from quorumquake.harness.campaigns.tally import Count
 from quorumquake.harness.config.command_options import OF_LOCKSTEP
 from quorumquake.harness.core.changed_code import ChangedCode, LineCounts
@@ -85,6 +85,8 @@ class Round(msgspec.Struct):
         crowding: as in ``Results``; empty if none was measured.
         doubted: the anomalies that rest on time, and that prove nothing because of that crowding.
         line_counts: how often its stores ran the lines of ``--diff``; None if they did not count.
+        only_fell_short: whether it is unknown only for too few operations or faults, a check out of time, or an
+            accepted bug. None in older tallies.
     """
 
     number: int
@@ -107,6 +109,7 @@ class Round(msgspec.Struct):
     crowding: str = ""
     doubted: list[str] = []
     line_counts: LineCounts | None = None
+    only_fell_short: bool | None = None
 
     def __post_init__(self) -> None:
         """Name the sort of a round from an older tally."""
@@ -119,6 +122,12 @@ class Round(msgspec.Struct):
     def has_verdict(self) -> bool:
         """Whether the round is valid or has an anomaly."""
         return self.code in (ExitCode.VALID, ExitCode.ANOMALY)
+
+    @property
+    def is_suspicious(self) -> bool:
+        """Whether the round is unknown, and may have seen something wrong."""
+        fell_short = older_round_fell_short(self.findings) if self.only_fell_short is None else self.only_fell_short
+        return self.code == ExitCode.UNKNOWN and (bool(self.doubted) or not fell_short)
 
 
 class RoundsTally(TallyBySort):

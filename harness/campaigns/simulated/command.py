@@ -82,6 +82,7 @@ def explore(workload: str | None, typed: Mapping[str, Any], junit_file: Path | N
     if tally.summary.interrupted:
         say("interrupted")
         codes.append(ExitCode.INTERRUPTED)
+    tally.note_missed()
     code = worst_code([*codes, tally.code])
     summary, overview = tally.summary, search_overview(tally.summary, code)
     page = write_search_page(overview) if folder else ""

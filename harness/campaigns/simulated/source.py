@@ -75,7 +75,7 @@ class SimulatedRuns(Source[RunOutcome]):
             self._add_finding(tally.drawn, outcome)
         tally.drawn += 1
         self._on_progress()
-        return Counted.FOUND if outcome.findings else Counted.ENDED
+        return Counted.FOUND if outcome.findings and outcome.code != ExitCode.UNKNOWN else Counted.ENDED
 
     def save(self) -> None:
         """Write the tally, if the search has a folder."""

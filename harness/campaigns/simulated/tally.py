@@ -9,11 +9,13 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from quorumquake.harness.campaigns.forgiveness import may_forgive
 from quorumquake.harness.campaigns.tally import Count, Tally
 from quorumquake.harness.config.public_options import public_command_line
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.history.run_folder import REPORT, SCENARIO
 from quorumquake.harness.outcomes.simulated import SearchSummary
+from quorumquake.nemesis.registry import NemesisOption, names_of
 
 
 class SmallestRun(msgspec.Struct):
@@ -58,10 +60,19 @@ class SimulatedTally(Tally, kw_only=True):
                 if kept.is_shrunk:
                     finding.command = shlex.join(["quorumquake", "run", "--scenario", str(path / SCENARIO)])
 
+    def note_missed(self) -> None:
+        """Let the summary of a search that has ended name the user's nemeses that no valid run had."""
+        if self.summary.faults is not None:
+            verified = names_of(self.summary.faults)
+            named = NemesisOption.of(self.given.get("nemesis", ())).named
+            self.summary.missed = [name for name in named if name not in verified]
+
     @property
     def code(self) -> ExitCode:
-        """The worst exit code of the findings. Without any, the search is valid if most of its runs are."""
+        """The worst exit code of the findings. Without any, a search may forgive a few unknown runs."""
         summary = self.summary
         if summary.findings:
             return worst_code(finding.code for finding in summary.findings)
-        return ExitCode.VALID if 2 * summary.verdicts.get("valid", 0) > summary.runs else ExitCode.UNKNOWN
+        unknown = summary.runs - summary.verdicts.get("valid", 0)  # a suspicious one would have a finding
+        is_valid = summary.runs and not summary.missed and may_forgive(unknown, suspicious=0, trials=summary.runs)
+        return ExitCode.VALID if is_valid else ExitCode.UNKNOWN

@@ -120,7 +120,7 @@ def test_valid_rounds_do_not_outvote_a_doubted_stall(tmp_path):
     tally = RoundsTally(1, None, {}, rounds=[doubted, *[Round(2, recipe, ExitCode.VALID)] * 20])
     assert code_of_search(tally) == ExitCode.UNKNOWN
     assert "stalled-region on a crowded machine" in why_blind(tally)[0]
-    doubted.doubted = []  # it is unknown for another reason
+    doubted.doubted, doubted.only_fell_short = [], True  # it is unknown for another reason
     assert code_of_search(tally) == ExitCode.VALID
 
 

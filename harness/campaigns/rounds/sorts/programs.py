@@ -20,9 +20,8 @@ from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.nemesis.registry import names_of
 
 FUZZ: Final = "fuzz"  # stands for the workload in tallies and reports
-# The search judges a release of TiKV. Each round would meet the same mistakes of client-go (docs/findings.md), and
-# they cannot hide anything in another program.
-_OPTIONS: Final = {"client-anomalies": "ignore", "extremes": True}
+_OPTIONS: Final = {"extremes": True}
+# Each round would meet this mistake of client-go (docs/findings.md).
 _LEFT_OUT_STEPS: Final = ("open-reverse-scan",)
 
 
@@ -62,6 +61,7 @@ class Programs(Sort):
         outcome = trial.carry_out()
         ended = Round(order.number, recipe, outcome.code, outcome.findings, outcome.took_s, known=outcome.known)
         ended.faults, ended.crowding = outcome.faults, outcome.crowding or ""
+        ended.only_fell_short = bool(outcome.only_fell_short)
         if ended.crowding and ended.code == ExitCode.UNKNOWN:
             ended.doubted = [each.name for each in ended.findings if rests_on_time(each.name)]
         ended.unverified = [name for name in recipe.nemeses if name not in names_of(outcome.faults)]

@@ -1,0 +1,12 @@
+"""How many unknown trials a valid search may have."""
+
+from __future__ import annotations
+
+from typing import Final
+
+_UNKNOWN_ONE_IN: Final = 5
+
+
+def may_forgive(unknown: int, *, suspicious: int, trials: int) -> bool:
+    """Return whether a search is valid despite ``unknown`` trials, of which ``suspicious`` saw something wrong."""
+    return not suspicious and _UNKNOWN_ONE_IN * unknown <= trials

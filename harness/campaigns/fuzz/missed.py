@@ -1,0 +1,14 @@
+"""What the user has named for ``fuzz``, and no program had."""
+
+from __future__ import annotations
+
+from quorumquake.harness.config.options import RunOptions
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.nemesis.registry import NemesisOption, names_of
+
+
+def missed_options(options: RunOptions, result: FuzzResult) -> list[str]:
+    """Return each named nemesis without a verified fault, and the change feed if no program subscribed."""
+    verified = names_of(kind for kind, times in result.faults.items() if times)
+    missed = [f"--nemesis {name}" for name in NemesisOption.of(options.nemesis).named if name not in verified]
+    return [*missed, "--change-feed"] if options.change_feed and not result.subscriptions else missed
