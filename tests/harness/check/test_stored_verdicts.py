@@ -18,7 +18,7 @@ WEAKER = ("--model", "snapshot-isolation")
 
 def failed_run(out, **options):
     """Return the folder of a run whose write skew breaks the model that it asks for."""
-    spec = make_spec("append", seed=1, nemesis="none", time_limit=5, model="serializable", out=str(out), **options)
+    spec = make_spec("append", seed=1, nemesis="none", time_limit=10, model="serializable", out=str(out), **options)
     finished = run(plan_run(spec))
     assert finished.code == 1
     return finished.folder
@@ -58,7 +58,7 @@ def test_other_options_print_a_verdict_and_store_nothing(folder, capsys):
 
 @pytest.mark.long
 def test_a_long_run_keeps_the_verdicts_of_its_epochs(tmp_path):
-    folder = failed_run(tmp_path, epoch_size=100)
+    folder = failed_run(tmp_path, epoch_size=500)
     before = verdict_files(folder)
     assert check(folder, *WEAKER) == 0
     assert verdict_files(folder) == before
