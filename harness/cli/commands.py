@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
@@ -263,7 +262,7 @@ def _report_run(folder: RunFolder, trace_url: str) -> None:
         check = check_of(read_spec(folder))
         history = history_of(check, folder)
         if has_other_history(before, history.sha256()):
-            save = shlex.join(["quorumquake", "check", str(folder.path), "--save"])
+            save = command_text("check", folder.path, "--save")
             raise UsageError(f"the history of {folder.path} has changed since its verdict: restore it, or run `{save}`")
         if before.valid is False and not before.incidents and not folder.is_long:  # an earlier release has judged it
             folder.write_json(folder.results, check.diagnose(before, history, folder))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import gzip
+import hashlib
 import io
 import json
 import re
@@ -202,8 +203,10 @@ def use_an_older_run(session, new):
     spec["workload_options"]["mapping"] = MAPPING
     spec["trace_url"] = f"http://me:{MARK}@127.0.0.1/{{trace_id}}"
     (old / "spec.json").write_text(json.dumps(spec))
-    (old / "results.json").write_text((new / "results.json").read_text())
     (old / "history.jsonl").write_text((new / "history.jsonl").read_text().replace("?REMOVED", f"?k={MARK}"))
+    digest = hashlib.sha256((old / "history.jsonl").read_bytes()).hexdigest()
+    results = json.loads((new / "results.json").read_text()) | {"history_sha256": digest}
+    (old / "results.json").write_text(json.dumps(results))
     assert has_mark((old / "history.jsonl").read_bytes())
     session.run("shrunk", "shrink", old, "--save-scenario", session.made / "shrunk.toml", codes=(1,))
     url = f"http://me:{MARK}@127.0.0.1"
