@@ -218,7 +218,8 @@ def under_only_new(finding: ShippedFinding) -> str:
     proofs = [name for name, ids in (("runs", acceptable_findings()), ("programs", PROVABLE)) if finding.id in ids]
     words = [f"accepts it in {' and '.join(proofs)}"] if proofs else []
     own = [each for each in TRIGGERS if each.finding == finding.id]
-    if triggers := [each.what + "".join(f" with `--{a} {b}`" for a, b in each.only_with.items()) for each in own]:
+    unless = [[f" unless it has `--{a} {b}`" for a, b in each.harmless_with.items()] for each in own]
+    if triggers := [each.what + "".join(clauses) for each, clauses in zip(own, unless, strict=True)]:
         words.append(f"a search leaves out {', and '.join(triggers)}")
     return "; ".join([*words, *filter(None, [finding.not_drawn])])
 
