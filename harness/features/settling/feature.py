@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -55,6 +55,7 @@ class Settling(RecordedCheck):
     record = PROBES
     switch = "probes"
     judges_in_progress = True
+    _is_omitted = False
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)
@@ -96,11 +97,16 @@ class Settling(RecordedCheck):
 
     def _settles_by_default(self) -> bool:
         """Return whether the new servers must recover from all faults of the run. A drill measures that itself."""
+        is_promised = not any(NEMESES[name].beyond_assumptions for name in self.spec.nemesis)
+        return is_promised and not self.settings.is_timed
+
+    async def before_set_up(self, split_keys: Sequence[bytes]) -> None:
+        """Omit probes that only the default chose if a store is too old: we do not know what its replicas promise."""
         from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check loads nothing of TiKV)
 
-        is_supported = not any(releases.is_older(each, releases.OLDEST) for each in self.spec.releases)
-        is_promised = not any(NEMESES[name].beyond_assumptions for name in self.spec.nemesis)
-        return is_supported and is_promised and not self.settings.is_timed
+        if not self.settings.settles and releases.older_store(self.run.cluster.describe(), releases.OLDEST):
+            self._is_omitted = True
+            self.run.warn("this release is too old for the check for stalls")
 
     async def judge_start(self, clock: Clock, record: Callable[[Op], Op]) -> None:
         if not self._creates_cluster or not self._prepare():
@@ -132,9 +138,12 @@ class Settling(RecordedCheck):
 
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
+        self._probes = None
+        if self._is_omitted:
+            yield
+            return
         async with contextlib.AsyncExitStack() as stack:
             self._record = self._open_record(stack)
-            self._probes = None
             with self._noting_failure():
                 self._probes = await self._open_probes(stack)
             if _watches(self.spec):
@@ -196,7 +205,7 @@ class Settling(RecordedCheck):
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         if phase == "all":  # unlike ``observe``, this does not wait until the entries of all processes are in order
             return observed(generator, lambda op: (self._faults if op.process == NEMESIS else self._keys).observe(op))
-        if phase == "final" and self._creates_cluster:
+        if phase == "final" and self._creates_cluster and not self._is_omitted:
             return phases(generator, on_nemesis(at_times([(0, Op(-1, 0, NEMESIS, INFO, SETTLE, {}))])))
         return generator
 

@@ -82,7 +82,7 @@ def test_the_simulation_has_probes_for_a_bug_that_only_they_see():
 
 @pytest.mark.parametrize(
     ("options", "has_probes"),
-    [({}, True), ({"nemesis": "none"}, True), ({"nemesis": "stale-lease"}, False), ({"version": "v6.5.0"}, False)],
+    [({}, True), ({"nemesis": "none"}, True), ({"nemesis": "stale-lease"}, False)],
 )
 def test_new_servers_are_probed_if_they_must_recover(options, has_probes, monkeypatch):
     monkeypatch.setattr(Settling, "_prepare", lambda _: True)

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from quorumquake.cluster.tikv import releases
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, RegionsNotReady
@@ -64,3 +65,12 @@ def test_regions_that_do_not_get_ready_are_probed_and_without_a_stall_the_failur
     assert "lack replicas" in results["failure"]
     assert {each["checker"]: each["valid"] for each in results["verdicts"]}["progress"] is True
     assert not shell.clusters()
+
+
+def test_a_plain_run_on_a_supported_release_ends_with_the_probes(shell, monkeypatch):
+    monkeypatch.setattr(releases, "OLDEST", (2, 0, 0))
+    monkeypatch.chdir(shell.folder)
+    words = ["run", "set", "--cluster", "docker", "--client", "client-go", "--kv", "1", "--nemesis", "none"]
+    invoke([*words, "--time-limit", "2", *SMALLEST, *shell.images])
+    verdicts = {each["checker"]: each["valid"] for each in shell.results()["verdicts"]}
+    assert (verdicts["settling"], verdicts["progress"]) == (True, True)
