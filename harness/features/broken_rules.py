@@ -56,6 +56,8 @@ class BrokenRules(AdvisoryCheck):
         assert case.folder is not None  # a binary record exists only in a folder
         record = MessageRecord(case.folder)
         rules = check_rules(record.batches(), RequestTrace(case.folder))
+        if not rules.checked and not rules.broken and self.spec.broken_rules is None:
+            results.warnings.append("No rule was checked, because the record has no usable messages between stores.")
         excess_ns = first_excess_ns(case.history, self.spec.drill)
         broken = [self._with_doubts(each, excess_ns) for each in rules.broken]
         results.rules = replace(rules, broken=broken, gaps=[*rules.gaps, *record.gaps()])

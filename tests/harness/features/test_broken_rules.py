@@ -16,6 +16,7 @@ from quorumquake.harness.cli import invoke
 from quorumquake.harness.cli.run_checks import run_output
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.rules import RuleResults
 from quorumquake.harness.features import broken_rules
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run import run as running
@@ -140,6 +141,12 @@ def test_a_run_that_was_asked_to_record_is_unknown_without_a_record(run):
     run.folder.messages.unlink()
     edit_json(run.folder.spec, record_messages=True)
     assert [run.check(broken_rules=how).exit_code for how in (None, "report")] == [3, 0]
+
+
+def test_a_record_without_a_case_is_named(run):
+    run.checker.side_effect = lambda *_: RuleResults()
+    results = run.check()
+    assert (results.exit_code, "No rule was checked" in results.warnings[-1]) == (0, True)
 
 
 def test_a_damaged_record_is_a_gap(run):

@@ -20,10 +20,10 @@ BUG = {"bug": "skip-write-conflict"}
 RUNS = {
     "valid": ({"nemesis": "kill"}, "fa09fc34a51e545c"),
     "invalid": (BUG, "56955d485b0b5580"),
-    "known": ({**BUG, "known": "known.toml"}, "7d50b08256963f7f"),
+    "known": ({**BUG, "known": "known.toml"}, "cfb7135c1645b568"),
     "deep": ({"deep": True, "nemesis": "none"}, "451776dce86e4a5e"),
     "long": ({"epoch_size": 100, "nemesis": "kill"}, "09656ae6b3b4db85"),
-    "long and known": ({**BUG, "epoch_size": 100, "known": "known.toml"}, "bfaf77474212a897"),
+    "long and known": ({**BUG, "epoch_size": 100, "known": "known.toml"}, "ad40aad4cae4c91e"),
 }
 
 
