@@ -142,7 +142,7 @@ def test_a_seed_draws_the_same_rounds(tmp_path):
         "outages and kills": "18c5d5a337e7",
         "no outages": "4f5997c79585",
         "a topology": "9d8ba522f474",
-        "an old release": "55d273700236",
+        "an old release": "9b51e20e6d5f",
     }.items(),
 )
 def test_many_seeds_draw_the_same_rounds(tmp_path, name, expected):
@@ -153,15 +153,15 @@ def test_many_seeds_draw_the_same_rounds(tmp_path, name, expected):
 @pytest.mark.parametrize(
     ("name", "expected"),
     {
-        "plain": "c606cdeae7ef",
-        "only new": "7b6756ca5a34",
-        "a workload": "c71e70d0cf4b",
-        "raw": "8b801bf3bc37",
-        "a fixed mode": "a1c10c0cabe7",
-        "only outages": "e828c59b9ee5",
-        "outages and kills": "a43bf0988e7f",
-        "a topology": "6debd04351ee",
-        "an old release": "0bad7486455e",
+        "plain": "255422804c3f",
+        "only new": "c51094ad3871",
+        "a workload": "68fca055339c",
+        "raw": "f48b8dafa63d",
+        "a fixed mode": "1e030f92548d",
+        "only outages": "75b6c2a13dbe",
+        "outages and kills": "fac44bd7861c",
+        "a topology": "8997a0780c3a",
+        "an old release": "de687aad650d",
     }.items(),
 )
 def test_the_rounds_have_the_same_runs_and_programs(tmp_path, monkeypatch, name, expected):
