@@ -27,7 +27,8 @@ from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
-from quorumquake.harness.outcomes.comparison import AFTER, ComparedRun, Comparison, Side, UpgradeRuns, compare_sides
+from quorumquake.harness.outcomes.comparison import AFTER, ComparedRun, Comparison, Side, UpgradeRuns
+from quorumquake.harness.outcomes.differences import compare_sides
 from quorumquake.harness.outcomes.drill import DRILL_RESULT
 from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.outcomes.upgrade_costs import costs_of

@@ -26,7 +26,8 @@ from quorumquake.harness.cli.click_options import (
 )
 from quorumquake.harness.cli.cluster_parser import cluster
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand
-from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED, parse_cluster
+from quorumquake.harness.cli.setup_parser import doctor, hosts, new
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
 from quorumquake.harness.config.command_options import (
     BINARIES,
     CHECK,
@@ -50,7 +51,7 @@ from quorumquake.harness.config.command_options import (
     output_of,
 )
 from quorumquake.harness.config.option_table import DOCKER, SIM, Group
-from quorumquake.harness.config.option_types import DATABASE, SEEDS, choice, text, whole_number
+from quorumquake.harness.config.option_types import DATABASE, SEEDS, choice, whole_number
 from quorumquake.harness.config.options import (
     ACCESS,
     ADVISORY,
@@ -75,9 +76,6 @@ VARIED: Final = (*FIXED_IN_SIMULATION, "seed", "out")
 
 _CREDENTIALS_OF_RUN: Final = {name: option.with_default("that of the run") for name, option in CREDENTIALS.items()}
 _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
-_DOCTOR_CLUSTER: Final = {
-    "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
-}
 _OF_RELEASE: Final = {
     name: SERVERS[name] for name in ("topology", "version", "pd-image", "kv-image", "subnet", "debug-info")
 }
@@ -514,87 +512,8 @@ def list_(**options: Any) -> ExitCode:
     return load("cli.commands").list_(**options)
 
 
-@cli.group()
-def new() -> None:
-    """Create a workload, the examples, or roles for Kubernetes."""
-
-
-@new.command("workload")
-@click.argument("name")
-def new_workload(name: str) -> ExitCode:
-    """Write an example workload and its test to this folder.
-
-    NAME names the workload, such as ticket-sales.
-    """
-    click.echo(load("cli.new").new_workload(name, Path.cwd()))
-    return ExitCode.VALID
-
-
-@new.command("k8s")
-@click.argument("namespace")
-@takes(
-    {"nemesis": replace(RUN["nemesis"], help="The faults that runs may inject; required. all: all that work there.")}
-)
-def new_k8s(namespace: str, typed: dict[str, Any]) -> ExitCode:
-    """Write the Kubernetes roles that runs in NAMESPACE need.
-
-    The YAML file goes to this folder, and grants only the rights for the chosen faults.
-    """
-    if "nemesis" not in typed:
-        raise UsageError("name the faults that need rights, such as --nemesis partition,kill,pause; or none, or all")
-    click.echo(load("cli.new").new_k8s(namespace, typed["nemesis"], Path.cwd()))
-    return ExitCode.VALID
-
-
-@new.command("examples")
-def new_examples() -> ExitCode:
-    """Copy the manual's examples to examples/ in this folder."""
-    click.echo(load("cli.new").new_examples(Path.cwd()))
-    return ExitCode.VALID
-
-
-@cli.command()
-@takes(_DOCTOR_CLUSTER, ACCESS, HOSTS, {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}, OUTPUT)
-@CONFIG
-def doctor(typed: dict[str, Any], config: Path | None) -> ExitCode:
-    """Examine what works on this machine.
-
-    With --cluster it also connects to that cluster, and reads one key. With --hosts it examines those nodes instead of
-    this machine. --version, --pd-image and --kv-image name the images that it looks for. It downloads nothing.
-    """
-    file = read_config(config)
-    if file.get("raw-cluster") and not {**file, **typed}.get("keyspace"):
-        if "cluster" in typed:
-            raise UsageError(
-                "doctor reads in a transaction, which raw-cluster in the TOML file forbids: omit --cluster"
-            )
-        file.pop("cluster", None)
-    images = {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}
-    return load("cli.doctor").doctor(with_shared({}, file, images, NEW_IN_DOCKER) | _with_own_cluster(typed, file))
-
-
-@cli.command()
-@click.argument("url", metavar="[pd://HOST:PORT]", default="")
-@click.option("--ssh", metavar="USER", help="The nodes are hosts with TiUP's units; log in as this user.")
-@click.option("--compose", metavar="PROJECT", help="The nodes are the containers of this Docker Compose project.")
-@takes(CERTIFICATES)
-@CONFIG
-def hosts(url: str, typed: dict[str, Any], config: Path | None, **options: Any) -> ExitCode:
-    """Print a draft of the file for --hosts from a running cluster."""
-    if url or not options["compose"]:  # a project of Compose needs no address
-        found = _with_own_cluster(typed | ({"cluster": url} if url else {}), read_config(config))
-        url, typed = found.get("cluster", ""), {name: found[name] for name in CERTIFICATES if name in found}
-    return load("cli.hosts_commands").draft(url, typed=typed, **options)
-
-
-def _with_own_cluster(typed: dict[str, Any], file: dict[str, Any]) -> dict[str, Any]:
-    """Add from the TOML file a cluster at pd://, and how to reach it. Other clusters have no address to connect to."""
-    if parse_cluster({**file, **typed}.get("cluster", SIMULATED)).kind != "pd":
-        return typed
-    return with_shared(typed, file, _DOCTOR_CLUSTER | ACCESS | HOSTS)
-
-
-cli.add_command(cluster)
+for command in (new, doctor, hosts, cluster):
+    cli.add_command(command)
 
 
 def invoke(arguments: list[str]) -> ExitCode:

@@ -45,10 +45,6 @@ from quorumquake.harness.run.chosen_driver import driver_of
 from quorumquake.harness.run.clusters import make_cluster, missing_capability
 from quorumquake.harness.run.credentials import with_credentials
 from quorumquake.harness.run.fault_planning import (
-    choose_faults,
-    default_limit_s,
-    fit_faults,
-    keeping_disks,
     limit_to_hosts,
     make_schedule,
     notes_on_faults,
@@ -56,6 +52,7 @@ from quorumquake.harness.run.fault_planning import (
     prepare_for_drill,
     topology_of,
 )
+from quorumquake.harness.run.fault_selection import choose_faults, default_limit_s, fit_faults, keeping_disks
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.tested_system import system_of
 from quorumquake.nemesis.registry import ALL, DEEP, Selection

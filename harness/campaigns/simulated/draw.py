@@ -15,7 +15,7 @@ from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import WorkloadOption
 from quorumquake.harness.core.rng import Stream, Streams
-from quorumquake.harness.run.fault_planning import needed_limit_s
+from quorumquake.harness.run.fault_selection import needed_limit_s
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 GENERATION: Final = 50  # runs that are drawn before their results steer the search; they can run in parallel

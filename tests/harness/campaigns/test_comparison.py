@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.outcomes.change import seeds_needed
-from quorumquake.harness.outcomes.comparison import ERROR, SEEDS, ComparedRun, Side, compare_sides
+from quorumquake.harness.outcomes.comparison import ERROR, SEEDS, ComparedRun, Side
+from quorumquake.harness.outcomes.differences import compare_sides
 from quorumquake.reports.comparison_page import comparison_text, difference_cells
 
 

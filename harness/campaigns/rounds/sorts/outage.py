@@ -25,7 +25,8 @@ from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.fault_table import OUTAGE, OUTAGE_KINDS, nemesis_row
 from quorumquake.harness.run.clusters import offer_of
-from quorumquake.harness.run.fault_planning import needed_limit_s, topology_of
+from quorumquake.harness.run.fault_planning import topology_of
+from quorumquake.harness.run.fault_selection import needed_limit_s
 from quorumquake.harness.run.plan import Plan
 from quorumquake.nemesis.outage_faults import Outage
 from quorumquake.nemesis.registry import FAULTS, select, why_unavailable

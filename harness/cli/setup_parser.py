@@ -1,0 +1,113 @@
+"""Parses the commands that prepare for tests: ``new``, ``doctor`` and ``hosts``."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from quorumquake.harness.cli.click_options import (
+    CONFIG,
+    load,
+    read_config,
+    takes,
+    with_shared,
+)
+from quorumquake.harness.cli.help_layout import Command, CommandGroup
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED, parse_cluster
+from quorumquake.harness.config.option_types import text
+from quorumquake.harness.config.options import (
+    ACCESS,
+    CERTIFICATES,
+    HOSTS,
+    OUTPUT,
+    RUN,
+    SERVERS,
+)
+from quorumquake.harness.core.errors import ExitCode, UsageError
+
+_DOCTOR_CLUSTER: Final = {
+    "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
+}
+
+
+@click.group(cls=CommandGroup)
+def new() -> None:
+    """Create a workload, the examples, or roles for Kubernetes."""
+
+
+@new.command("workload")
+@click.argument("name")
+def new_workload(name: str) -> ExitCode:
+    """Write an example workload and its test to this folder.
+
+    NAME names the workload, such as ticket-sales.
+    """
+    click.echo(load("cli.new").new_workload(name, Path.cwd()))
+    return ExitCode.VALID
+
+
+@new.command("k8s")
+@click.argument("namespace")
+@takes(
+    {"nemesis": replace(RUN["nemesis"], help="The faults that runs may inject; required. all: all that work there.")}
+)
+def new_k8s(namespace: str, typed: dict[str, Any]) -> ExitCode:
+    """Write the Kubernetes roles that runs in NAMESPACE need.
+
+    The YAML file goes to this folder, and grants only the rights for the chosen faults.
+    """
+    if "nemesis" not in typed:
+        raise UsageError("name the faults that need rights, such as --nemesis partition,kill,pause; or none, or all")
+    click.echo(load("cli.new").new_k8s(namespace, typed["nemesis"], Path.cwd()))
+    return ExitCode.VALID
+
+
+@new.command("examples")
+def new_examples() -> ExitCode:
+    """Copy the manual's examples to examples/ in this folder."""
+    click.echo(load("cli.new").new_examples(Path.cwd()))
+    return ExitCode.VALID
+
+
+@click.command(cls=Command)
+@takes(_DOCTOR_CLUSTER, ACCESS, HOSTS, {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}, OUTPUT)
+@CONFIG
+def doctor(typed: dict[str, Any], config: Path | None) -> ExitCode:
+    """Examine what works on this machine.
+
+    With --cluster it also connects to that cluster, and reads one key. With --hosts it examines those nodes instead of
+    this machine. --version, --pd-image and --kv-image name the images that it looks for. It downloads nothing.
+    """
+    file = read_config(config)
+    if file.get("raw-cluster") and not {**file, **typed}.get("keyspace"):
+        if "cluster" in typed:
+            raise UsageError(
+                "doctor reads in a transaction, which raw-cluster in the TOML file forbids: omit --cluster"
+            )
+        file.pop("cluster", None)
+    images = {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}
+    return load("cli.doctor").doctor(with_shared({}, file, images, NEW_IN_DOCKER) | _with_own_cluster(typed, file))
+
+
+@click.command(cls=Command)
+@click.argument("url", metavar="[pd://HOST:PORT]", default="")
+@click.option("--ssh", metavar="USER", help="The nodes are hosts with TiUP's units; log in as this user.")
+@click.option("--compose", metavar="PROJECT", help="The nodes are the containers of this Docker Compose project.")
+@takes(CERTIFICATES)
+@CONFIG
+def hosts(url: str, typed: dict[str, Any], config: Path | None, **options: Any) -> ExitCode:
+    """Print a draft of the file for --hosts from a running cluster."""
+    if url or not options["compose"]:  # a project of Compose needs no address
+        found = _with_own_cluster(typed | ({"cluster": url} if url else {}), read_config(config))
+        url, typed = found.get("cluster", ""), {name: found[name] for name in CERTIFICATES if name in found}
+    return load("cli.hosts_commands").draft(url, typed=typed, **options)
+
+
+def _with_own_cluster(typed: dict[str, Any], file: dict[str, Any]) -> dict[str, Any]:
+    """Add from the TOML file a cluster at pd://, and how to reach it. Other clusters have no address to connect to."""
+    if parse_cluster({**file, **typed}.get("cluster", SIMULATED)).kind != "pd":
+        return typed
+    return with_shared(typed, file, _DOCTOR_CLUSTER | ACCESS | HOSTS)
