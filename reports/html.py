@@ -82,7 +82,9 @@ _TEXT: Final = 4_000  # characters of any other value
 Sections = Callable[[Results, RunFolder], Sequence[Section]]  # returns what the features of a run add
 
 
-def write_run_report(folder: RunFolder, history: History, sections: Sections, trace_url: str = "") -> Path:
+def write_run_report(
+    folder: RunFolder, history: History, sections: Sections, trace_url: str = "", warning: str = ""
+) -> Path:
     """Write ``report.html`` into a run folder and return its path.
 
     Raises:
@@ -91,6 +93,7 @@ def write_run_report(folder: RunFolder, history: History, sections: Sections, tr
     """
     spec = _read(folder.spec, dict[str, Any]) or {}
     results = with_facts(_read(folder.results, Results) or Results(), folder.results)
+    results.warnings += [warning] if warning else []
     spec |= {"trace_url": trace_url} if trace_url else {}
     added = sections(results, folder)
     if isinstance(history, LongHistory):

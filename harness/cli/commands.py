@@ -16,7 +16,7 @@ from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.campaigns.tally import TALLY, search_folder_at
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.parts import history_of
-from quorumquake.harness.check.stored_run import has_other_history, read_results, read_spec
+from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.verdicts import search_deadline
 from quorumquake.harness.cli.click_options import load
 from quorumquake.harness.cli.history_commands import (
@@ -26,7 +26,7 @@ from quorumquake.harness.cli.history_commands import (
     in_run_folder,
     is_bare_history,
 )
-from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, report_epochs
+from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, report_epochs, warning_on_history
 from quorumquake.harness.cli.run_printing import (
     announce_load,
     forecast_memory,
@@ -258,18 +258,18 @@ def _report_campaign(path: Path, typed: Mapping[str, Any]) -> Path | None:
 def _report_run(folder: RunFolder, trace_url: str) -> None:
     before = read_results(folder)
     announce_run(folder)
+    warning = ""
     if before.stage == "judged":
         check = check_of(read_spec(folder))
         history = history_of(check, folder)
-        if has_other_history(before, history.sha256()):
-            save = command_text("check", folder.path, "--save")
-            raise UsageError(f"the history of {folder.path} has changed since its verdict: restore it, or run `{save}`")
-        if before.valid is False and not before.incidents and not folder.is_long:  # an earlier release has judged it
+        if warning := warning_on_history(before, history):
+            say(f"{warning} `{command_text('check', folder.path)}` judges it again.")
+        elif before.valid is False and not before.incidents and not folder.is_long:  # an earlier release has judged it
             folder.write_json(folder.results, check.diagnose(before, history, folder))
     else:
         history = check_again(folder, Terms()).history
     report_epochs(folder)
-    show(str(write_report(folder, history, trace_url=trace_url)))
+    show(str(write_report(folder, history, trace_url=trace_url, warning=warning)))
     if table_of(read_results(folder)):
         say(f"the page of the drill is {load(_DRILLS).write_drill_report(folder.path)}")
 

@@ -112,6 +112,14 @@ def _store(folder: RunFolder, before: Results, results: Results, history: Histor
         write_report(folder, history)
 
 
+def warning_on_history(stored: Results, history: History) -> str:
+    """Return a sentence if the stored results are about another history than this one; otherwise empty."""
+    with contextlib.suppress(UsageError):  # an epoch is damaged or missing
+        if not has_other_history(stored, history.sha256()):
+            return ""
+    return "The history has changed since this verdict was stored, so the two may not fit together."
+
+
 def report_epochs(folder: RunFolder) -> None:
     """Write a report for each of the first epochs that have an anomaly. The run's report links to them."""
     from quorumquake.reports.html import write_epoch_report  # noqa: PLC0415 (slow, and few checks need it)

@@ -7,7 +7,6 @@ import pytest
 
 from quorumquake.harness.check.stored_run import read_results, why_kept
 from quorumquake.harness.cli import invoke
-from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.verdict import Results, Verdict
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import make_spec, plan_run
@@ -84,9 +83,10 @@ def test_a_changed_history_replaces_the_verdict_only_on_request(folder, capsys):
     truncate(folder)
     assert check(folder) == 3
     assert "history has changed" in capsys.readouterr().err
-    with pytest.raises(UsageError, match="--save"):
-        invoke(["report", str(folder.path)])
     assert verdict_files(folder) == before
+    assert invoke(["report", str(folder.path)]) == 0
+    assert "history has changed" in folder.report.read_text()
+    assert folder.results.read_bytes() == before[folder.results]
     assert (check(folder, "--save"), check(folder), invoke(["report", str(folder.path)])) == (3, 3, 0)
     assert "history has changed" in read_results(folder).warnings[-1]
 
