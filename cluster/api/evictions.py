@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from quorumquake.cluster.api.lookout import EVICTING_SCORE, SLOW_SCORE, OpenLookout, SeenStores
+from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.system.aio import until
 
@@ -31,23 +32,45 @@ class Evictions:
     """
 
     def __init__(
-        self, open_lookout: OpenLookout, *, is_ours: bool, say: Callable[[str], None], must_stop: Callable[[], bool]
+        self,
+        open_lookout: OpenLookout,
+        *,
+        is_ours: bool,
+        say: Callable[[str], None],
+        must_stop: Callable[[], bool] = lambda: False,
     ) -> None:
         self._open_lookout = open_lookout
         self._is_ours = is_ours
         self._say = say
         self._must_stop = must_stop
         self._earlier: Collection[str] = ()
+        self._readmitted: list[str] = []
+
+    async def clear(self) -> list[str]:
+        """Let every store of our own cluster lead again, after an earlier run. Return a warning if one was evicted.
+
+        Raises:
+            EnvironmentFailure: PD goes on keeping leaders away from a store.
+        """
+        if left := self._awaited(await self._await_readmission(SLOW_SCORE), SLOW_SCORE):
+            raise EnvironmentFailure(
+                f"PD takes {listed(left)} for slow and gives it no leaders, so faults there would test little: "
+                "try again in some minutes, or start a new cluster"
+            )
+        if not self._readmitted:
+            return []
+        return [f"PD had evicted {listed(self._readmitted)} as slow before this run, which ended that eviction"]
 
     async def begin(self) -> str:
         """Return a warning if a store is evicted before the first fault, and stays so."""
-        evicted = await self._await_readmission()
+        evicted = list((await self._await_readmission()).evicted or ())
         self._earlier = () if self._is_ours else evicted
         return f"PD had evicted {listed(evicted)} as slow before the test, so it led no region" if evicted else ""
 
     async def end(self) -> str:
         """Call this after the faults were undone. Return an error if a store stays evicted; otherwise nothing."""
-        evicted = [store for store in await self._await_readmission() if store not in self._earlier]
+        stores = await self._await_readmission()
+        evicted = [store for store in stores.evicted or () if store not in self._earlier]
         if not evicted:
             return ""
         return (
@@ -55,33 +78,34 @@ class Evictions:
             f" to end that sooner, run `pd-ctl scheduler remove {_SCHEDULER}` and `pd-ctl scheduler add {_SCHEDULER}`"
         )
 
-    async def _await_readmission(self) -> list[str]:
-        """Readmit what may be readmitted, and wait while an eviction is imminent. Return the stores that are left."""
-        evicted: list[str] = []
+    async def _await_readmission(self, slow_from: int = EVICTING_SCORE) -> SeenStores:
+        """Readmit what may be readmitted, and wait while a store has such a score. Return what PD said last."""
+        stores = SeenStores({}, {}, None)
         has_said = False
         async with contextlib.AsyncExitStack() as stack:
             lookout = self._open_lookout(())
             stack.push_async_callback(lookout.close)
             for _ in range(_LOOKS):
-                stores = await until(lookout.stores, lambda found: found is not None, _ANSWER_S, _LOOK_S)
-                if stores is None or stores.evicted is None:
+                seen = await until(lookout.stores, lambda found: found is not None, _ANSWER_S, _LOOK_S)
+                if seen is None or seen.evicted is None:
                     break
-                evicted = list(stores.evicted)
-                if not (awaited := self._awaited(stores)):
+                stores, evicted = seen, seen.evicted
+                if not (awaited := self._awaited(stores, slow_from)):
                     break
                 if self._is_ours and evicted and all(stores.slow_scores.get(each, 0) < SLOW_SCORE for each in evicted):
                     await lookout.readmit()
+                    self._readmitted = list(evicted)
                 elif not has_said:
                     has_said = True
                     self._say(f"waiting up to {_LOOKS * _LOOK_S:g} s until {listed(awaited)} is no longer slow")
                 if self._must_stop():
                     break
                 await asyncio.sleep(_LOOK_S)
-        return evicted
+        return stores
 
-    def _awaited(self, stores: SeenStores) -> list[str]:
+    def _awaited(self, stores: SeenStores, slow_from: int) -> list[str]:
         """Return the stores for which a wait can change the outcome. A store that is down keeps its last score."""
         if stores.evicted:
             return list(stores.evicted) if self._is_ours else []
         scores = stores.slow_scores
-        return [store for store in scores if scores[store] >= EVICTING_SCORE and stores.states.get(store) == "Up"]
+        return [store for store in scores if scores[store] >= slow_from and stores.states.get(store) == "Up"]

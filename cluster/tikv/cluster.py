@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorumquake.cluster.api import ABILITIES, KILL_CLIENT, Capability, CombinedFaults, OnStep, ignore_step
+from quorumquake.cluster.api.evictions import Evictions
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.cluster import HostCluster
 from quorumquake.cluster.hosts.exits import Events
@@ -23,7 +24,6 @@ from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.cluster.tikv.readiness import TikvProfile, split_at, spread_leaders, wait_for_leader, wait_until_ready
-from quorumquake.cluster.tikv.slow_leftovers import readmit_stores
 from quorumquake.cluster.tikv.two_sites import lead_in_first_site, place_in_sites
 from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.config.library_facts import Library
@@ -145,11 +145,8 @@ class TikvCluster(HostCluster):
         await self.pd.look()
 
     async def _readmit_stores(self, on_step: OnStep) -> list[str]:
-        lookout = TikvLookout(self.pd_addresses, self.api.access, self.servers.name_at, ())
-        try:
-            return await readmit_stores(lookout, on_step)
-        finally:
-            await lookout.close()
+        open_lookout = partial(TikvLookout, self.pd_addresses, self.api.access, self.servers.name_at)
+        return await Evictions(open_lookout, is_ours=True, say=on_step).clear()
 
     async def stop(self) -> None:
         """Close the connections to PD, and those of the clients."""

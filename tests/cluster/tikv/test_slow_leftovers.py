@@ -6,9 +6,10 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
+from quorumquake.cluster.api import evictions
 from quorumquake.cluster.api.lookout import SeenStores
 from quorumquake.cluster.tikv import cluster as tikv_cluster
-from quorumquake.cluster.tikv import readiness, slow_leftovers
+from quorumquake.cluster.tikv import readiness
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.cluster.tikv.test_borders import INSIDE, Pd
@@ -45,7 +46,7 @@ def start(monkeypatch):
     """Return a function that starts a kept cluster, and returns its warnings."""
     monkeypatch.setattr(readiness, "STABLE_S", 0)
     monkeypatch.setattr(readiness, "SPREAD_S", 0.2)
-    monkeypatch.setattr(slow_leftovers, "_PAUSE_S", 0)
+    monkeypatch.setattr(evictions, "_LOOK_S", 0)
 
     async def warnings_of(pd, lookout):
         monkeypatch.setattr(
@@ -69,8 +70,7 @@ def test_an_eviction_is_ended_once_the_score_has_fallen(start):
     assert ("evicted kv1" in warning, lookout.evicted) == (True, ())
 
 
-def test_a_store_that_stays_slow_stops_the_run(start, monkeypatch):
-    monkeypatch.setattr(slow_leftovers, "SCORE_FALLS_S", 0)
+def test_a_store_that_stays_slow_stops_the_run(start):
     with pytest.raises(EnvironmentFailure, match="kv1 for slow"):
         start(Pd(), Lookout([100]))
 

@@ -187,12 +187,12 @@ def test_without_the_option_a_match_is_labelled_and_still_fails(tmp_path):
     assert (results.exit_code, results.known, read_results(folder)) == (ExitCode.ANOMALY, [], results)
     label = results.anomalies()[0].recognised
     assert json.loads(results_json(results))["anomalies"][0]["recognised"]["relation"] == "matches"
-    for text in (
-        run_text(results, overview(history)),
-        write_report(folder, history).read_text(),
-        first_finding(results),
+    for text, link in (
+        (run_text(results, overview(history)), label.link),
+        (write_report(folder, history).read_text(), f'href="#bug-{label.id}"'),  # the page includes our report
+        (first_finding(results), label.link),
     ):
-        assert label.link in text
+        assert link in text
         assert label.versions in " ".join(text.split())
 
     accepted = quorumquake("check", folder.path, "--only-new", "--details")
