@@ -77,7 +77,7 @@ def test_only_free_client_threads_get_operations():
 def test_invalid_options_are_errors():
     with pytest.raises(UsageError, match="at most 100"):
         bank(read_share=101)
-    with pytest.raises(UsageError, match="at least 2"):
+    with pytest.raises(UsageError, match="from 2 to"):
         bank(accounts=1)
 
 

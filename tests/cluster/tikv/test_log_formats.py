@@ -40,7 +40,7 @@ def test_a_panic_is_a_crash_in_every_format(last, cause):
 
 @pytest.mark.parametrize("panic", [TIKV, PD])
 def test_the_story_has_the_backtrace_of_a_panic_in_json(panic):
-    assert _backtrace(ServerExit(0, "n1", 1, "crash", [panic, INFO])) == ["0: a", "1: b"]
+    assert _backtrace(ServerExit(0, "n1", 1, "crash", [panic, INFO]), None) == ["0: a", "1: b"]
 
 
 def test_a_long_panic_in_json_keeps_its_location():

@@ -97,6 +97,7 @@ def test_a_gate_fills_its_jobs_with_several_repetitions(tmp_path, monkeypatch, c
     together = threading.Barrier(4)
     monkeypatch.setattr(RunTrial, "carry_out", carry_out)
     monkeypatch.setattr(jobs, "measure_capacity", lambda: LARGE)
+    monkeypatch.setattr(jobs, "engine_answers", lambda: True)
     monkeypatch.setattr(slots, "_entered", [Slot()])
     monkeypatch.setattr(gate, "processes", lambda *, simulated, jobs: ThreadPoolExecutor(jobs))
     monkeypatch.setattr(gate, "announce_notes", lambda *_: None)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.harness.cli import click_options, invoke, parser
+from quorumquake.harness.cli import click_options, invoke, parser, setup_parser
 from quorumquake.harness.core.errors import ExitCode, UsageError
 
 DOCKER = 'cluster = "docker"\nversion = "v8.5.7"\n'
@@ -32,7 +32,8 @@ def options_of(monkeypatch):
 
             return command
 
-    monkeypatch.setattr(parser, "load", lambda _: Commands())
+    for module in (parser, setup_parser):
+        monkeypatch.setattr(module, "load", lambda _: Commands())
 
     def call(text, words):
         Path("quorumquake.toml").write_text(text)

@@ -49,7 +49,7 @@ def watched(folder, held_at, *, unsettled=(), bounds_ms=BOUNDS_MS, stop_at=999):
         return [each for each in both if nodes is None or each.node in nodes]
 
     holdings = SimpleNamespace(bounds_ms=lambda: bounds_ms, read=read, usage=mock.AsyncMock(return_value=[]))
-    feature = LeakWatch(make_spec("bank"), Settings(""))
+    feature = LeakWatch(make_spec("bank"), Settings("", settles=True))
     feature.run = SimpleNamespace(
         cluster=SimpleNamespace(facilities=lambda: Facilities(holdings=holdings)),
         folder=RunFolder(folder),
