@@ -18,6 +18,7 @@ from quorumquake.harness.outcomes.trial import verdict_counts
 from quorumquake.reports.changed_lines import add_changed_lines, changed_facts
 from quorumquake.reports.findings import add_finding_lines, add_finding_notices, add_known_notices, add_leading_finding
 from quorumquake.reports.first_screen import REST, REST_WITHOUT_REPORT, FirstScreen, fault_totals, some_of
+from quorumquake.reports.many_runs import losses_words
 from quorumquake.reports.search_overview import SearchOverview
 from quorumquake.reports.search_progress import trend, workload_shares
 from quorumquake.reports.text_page import Page
@@ -35,6 +36,7 @@ def rounds_overview(summary: RoundsSummary) -> SearchOverview:
     headline = f"{count(summary.rounds, 'round')} in Docker: {verdicts}" if summary.rounds else "No round has ended"
     if summary.rounds and summary.blind and summary.exit_code == ExitCode.UNKNOWN:
         headline += ", but the search is unknown"
+    headline += losses_words(sum(bool(each.permitted_loss) for each in summary.progress))
     findings = [each.listed() for each in summary.findings] + [_accepted(each) for each in summary.known if each.covers]
     findings += [
         ListedFinding(

@@ -38,9 +38,13 @@ def workload_shares(rounds: Sequence[RoundProgress]) -> str:
 def progress_section(rounds: Sequence[RoundProgress]) -> dict[str, Any]:
     """Return the values for the template of a search that has at least one round."""
     rows = [
-        (each.number, each.workload, each.faults or "none", each.verdict, f"{each.new_states:,}") for each in rounds
+        (each.number, each.workload, each.faults or "none", _verdict(each), f"{each.new_states:,}") for each in rounds
     ]
     return {"trend": trend(rounds), "figure": _figure(rounds), "rows": rows}
+
+
+def _verdict(ended: RoundProgress) -> str:
+    return f"{ended.verdict}; {ended.permitted_loss}" if ended.permitted_loss else ended.verdict
 
 
 def _figure(rounds: Sequence[RoundProgress]) -> Markup:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError
+
+ANYTHING: Final = "*"  # in ``can`` of a dry run, which asks no driver
 
 
 class BeyondDriver(UsageError):
@@ -43,7 +47,7 @@ class LibraryFacts(msgspec.Struct, frozen=True):
 
     def lacks(self, ability: str) -> bool:
         """Return whether the driver lacks an ability, or a way to lock, commit or read. All can read from leaders."""
-        return ability != "leader" and ability not in self.can
+        return ability != "leader" and ability not in self.can and ANYTHING not in self.can
 
 
 Library = str | LibraryFacts  # the name of one that the harness has itself (tikv-client or client-go), or another one

@@ -30,6 +30,7 @@ class RoundProgress(msgspec.Struct, frozen=True):
     testing_s: float
     overhead_s: float
     new_states: int
+    permitted_loss: str = ""
 
 
 class SharedTrait(msgspec.Struct, frozen=True):

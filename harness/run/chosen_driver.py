@@ -11,6 +11,7 @@ from quorumquake.cluster.tikv.clients.library import CLIENT_RUST, Driver, find_d
 from quorumquake.harness.config.options import RUN, RUNNING_CODE, RunOptions
 from quorumquake.harness.core.credentials import REMOVED
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.system.dry_run import is_dry_run
 from quorumquake.reports.console import say
 
 _remembered_driver: Final = cache(find_driver)
@@ -43,6 +44,6 @@ def driver_of(options: RunOptions, *, may_remember: bool = False) -> Driver | No
         raise UsageError(
             f"{option} does not work on Kubernetes, where the image has only client-go: use --cluster pd://"
         )
-    find = _remembered_driver if may_remember else find_driver
+    find = _remembered_driver if may_remember and not is_dry_run() else find_driver
     driver = find(options.client, options.driver, options.client_source, say)
     return driver._replace(facts=msgspec.structs.replace(driver.facts, has_relay=options.cluster_choice.owned))

@@ -5,6 +5,7 @@ import html
 import io
 import json
 import re
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -12,17 +13,24 @@ from msgspec.structs import replace
 from quorumquake.checkers.incidents.coincidences import fault_sentence
 from quorumquake.checkers.incidents.node_names import node_names
 from quorumquake.cluster.tikv.layout import ClusterLayout
+from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
+from quorumquake.harness.campaigns.rounds.summary import summarise_search
+from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly, Results, Verdict
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports.ci_output import annotate_github, junit
 from quorumquake.reports.explorer.scene import Scene
 from quorumquake.reports.many_runs import runs_text
+from quorumquake.reports.rounds import rounds_overview
 from quorumquake.reports.runs_screen import runs_screen
+from quorumquake.reports.search_progress import progress_section
 from quorumquake.reports.story.names import stored_key_name
 from quorumquake.reports.wording import headline
 from tests.checkers.drill.recorded_runs import Recorded
@@ -88,6 +96,16 @@ def test_the_outputs_on_many_runs_name_a_permitted_loss(tmp_path, monkeypatch):
     for text in (*screens, (tmp_path / "summary.md").read_text().replace("\\", "")):
         assert "1 run lost transfers" in text.splitlines()[0]
         assert LOSS in " ".join(text.split())
+
+
+def test_a_search_names_the_permitted_loss_of_a_round(tmp_path):
+    history = History.from_ops([Op(0, 0, 0, INVOKE, "read", None), Op(1, 1, 0, OK, "read", 1)])
+    finished = SimpleNamespace(results=LOSSY, history=history, code=ExitCode.VALID)
+    tally = RoundsTally(1, None, {})
+    tally.rounds.append(summarise_run(SimpleNamespace(number=1, recipe=Recipe("payments", 1)), finished))
+    summary = summarise_search(tmp_path, tally, ExitCode.VALID)
+    assert "1 run lost transfers, which TiKV permits" in rounds_overview(summary).headline
+    assert f"valid; {LOSS}" in progress_section(summary.progress)["rows"][0]
 
 
 def test_only_a_loss_that_breaks_no_promise_is_called_permitted():

@@ -23,9 +23,10 @@ from quorumquake.cluster.tikv.clients.driver.process import ask_hello
 from quorumquake.cluster.tikv.clients.tap.store import WatchedGoStores, WatchedStores
 from quorumquake.cluster.tikv.pd_url import parse_pd_url
 from quorumquake.harness.config.given_options import read_options
-from quorumquake.harness.config.library_facts import Library, LibraryFacts
+from quorumquake.harness.config.library_facts import ANYTHING, Library, LibraryFacts
 from quorumquake.harness.config.options import CLIENT
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.system.dry_run import is_dry_run, say_assumed
 from quorumquake.harness.system.install_hint import install_hint
 
 CLIENT_GO: Final = "client-go"
@@ -78,17 +79,21 @@ def find_driver(client: str, driver: str, source: str, say: Callable[[str], obje
     if driver and (client or source):
         raise UsageError(f"--driver has its own library: omit {'--client-source' if source else '--client'}")
     if not source:
-        return _greet(shlex.split(driver) or [str(rust_build.build_program(say))])
+        return _greet(lambda: shlex.split(driver) or [str(rust_build.build_program(say))], client or "the driver")
     checkout = read_checkout(Path(source))
     if client not in ("", checkout.library):
         raise UsageError(f"{source} is a checkout of {checkout.library}, not of {client}: omit --client")
     builder = build if checkout.library == CLIENT_GO else rust_build
-    command, said = _greet([str(builder.build_against(checkout, say))])
+    command, said = _greet(lambda: [str(builder.build_against(checkout, say))], checkout.name)
     facts = LibraryFacts(checkout.name, checkout.version, checkout.revision, said.can, has_own_faults=builder is build)
     return Driver(command, facts)
 
 
-def _greet(command: Sequence[str]) -> Driver:
+def _greet(make_command: Callable[[], Sequence[str]], name: str) -> Driver:
+    if is_dry_run():
+        say_assumed(f"A dry run does not start {name}, so this plan assumes that it lacks no ability.")
+        return Driver((), LibraryFacts(name, can=(ANYTHING,)))
+    command = make_command()
     hello = ask_hello(command)
     return Driver(tuple(command), LibraryFacts(hello.library, hello.version, can=tuple(sorted(hello.can))))
 

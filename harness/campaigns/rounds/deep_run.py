@@ -164,6 +164,7 @@ def summarise_run(order: RoundOrder, finished: Finished) -> Round:
         reached={row: times for row, times in counts.items() if times is not None},
         faults=dict(Counter(map(fault_state, verified))),
         unverified=[name for name in order.recipe.nemeses if name not in proved],
+        permitted_loss=results.permitted_loss(),
         known=[msgspec.structs.replace(entry, anomalies=entry.anomalies[:1]) for entry in results.known],
     )
     if ended.code == ExitCode.VALID and order.recipe.nemeses and not verified:

@@ -159,6 +159,7 @@ def _progress_of(ended: Round, states: set[str]) -> RoundProgress:
         testing_s=round(ended.testing_s, 1),
         overhead_s=round(ended.overhead_s, 1),
         new_states=len(states),
+        permitted_loss=ended.permitted_loss,
     )
 
 

@@ -87,6 +87,7 @@ class Round(msgspec.Struct):
         line_counts: how often its stores ran the lines of ``--diff``; None if they did not count.
         only_fell_short: whether it is unknown only for too few operations or faults, a check out of time, or an
             accepted bug. None in older tallies.
+        permitted_loss: the transfers that its disaster has lost, if TiKV permits that.
     """
 
     number: int
@@ -110,6 +111,7 @@ class Round(msgspec.Struct):
     doubted: list[str] = []
     line_counts: LineCounts | None = None
     only_fell_short: bool | None = None
+    permitted_loss: str = ""
 
     def __post_init__(self) -> None:
         """Name the sort of a round from an older tally."""

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.hosts.docker import engine, local_images, locality
+from quorumquake.cluster.tikv.clients.client_rust import build as rust_build
 from quorumquake.harness.campaigns.rounds import command as rounds
 from quorumquake.harness.campaigns.workers import Worker
 from quorumquake.harness.cli import invoke
@@ -100,3 +101,11 @@ def test_only_unused_images_of_binaries_are_removed(tmp_path, monkeypatch):
     local_images.hold_tag(held)
     assert local_images.remove_local_images(engine.Engine()) == [f"pd:{unused}"]
     assert f"pd:{unused}" not in tags
+
+
+@pytest.mark.parametrize("client", [("--driver", "touch started"), ("--client", "client-rust")])
+def test_a_dry_run_neither_builds_nor_starts_a_driver(monkeypatch, capsys, client):
+    monkeypatch.setattr(rust_build, "build_program", lambda _: pytest.fail("a dry run has built the driver"))
+    assert invoke(["run", "bank", "--cluster", "docker", "--dry-run", *client]) == ExitCode.VALID
+    assert "assumes that it lacks no ability" in capsys.readouterr().err
+    assert not Path("started").exists()

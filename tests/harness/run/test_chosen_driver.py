@@ -45,6 +45,7 @@ def started(monkeypatch, tmp_path):
         return SimpleNamespace(library=command[0], version="1", can=[*PLAIN, *command[1:]])
 
     monkeypatch.setattr(library, "ask_hello", hello)
+    monkeypatch.setattr(library, "is_dry_run", lambda: False)  # only the engine is assumed
     monkeypatch.setattr(chosen_driver, "_remembered_driver", library.find_driver)
     monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
     monkeypatch.chdir(tmp_path)

@@ -150,7 +150,6 @@ def test_a_drawn_schedule_repeats_without_notes(tmp_path_factory, seed, kinds, l
 def test_the_scenarios_that_we_ship_have_no_notes():
     folders = (TESTS / "scenarios", TESTS / "compat", TESTS.parent / "examples")
     files = [file for folder in folders for file in folder.rglob("*.toml") if "\nscenario = 1" in file.read_text()]
-    files = [file for file in files if "client-rust" not in file.read_text()]  # its plan would build the driver
     assert len(files) > 50
     with without_engine(lambda _: None):
         scenarios = {file.name: read_scenario(file, {}) for file in files}
