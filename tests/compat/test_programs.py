@@ -8,6 +8,7 @@ import sys
 import pytest
 
 import quorumquake
+from quorumquake.workloads.parts.base import MISTAKE
 from tests.compat.conftest import HERE, call
 from tests.compat.names import names
 
@@ -32,6 +33,13 @@ def test_every_name_of_a_release_is_there(release, today):
         assert set(options) <= set(today["commands"][command]), command
     for workload, options in before["workloads"].items():
         assert set(options) <= {*today["workloads"][workload], *REPLACED.get(workload, ())}, workload
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_stored_run_needs_no_option_that_its_release_lacked(release):
+    for name, options in json.loads((HERE / "names" / f"{release}.json").read_text())["workloads"].items():
+        needed = {each.name for each in quorumquake.WORKLOADS[name].OPTIONS if not each.added_later}
+        assert needed - {MISTAKE} <= set(options), name
 
 
 @pytest.mark.filterwarnings("ignore::FutureWarning")

@@ -38,7 +38,7 @@ def test_a_mistake_turns_its_own_row_red(tmp_path):
     assert {name: row["verdict"] for name, row in rows.items()} == {
         "deductions": "broken",
         "recovery": "holds",
-        "placement": "not applicable",
+        "placement": "not tested",
     }
     assert "placement rules" in rows["placement"]["reason"]
     text = page.read_text()
@@ -46,7 +46,7 @@ def test_a_mistake_turns_its_own_row_red(tmp_path):
     assert "cluster: simulated, 5 stores" in text
     for row in rows.values():
         assert row["promise"] in text
-        assert bool(row["runs"]) is (row["verdict"] != "not applicable")
+        assert bool(row["runs"]) is (row["verdict"] != "not tested")
         assert all((page.parent / run / "report.html").is_file() for run in row["runs"])
 
 
