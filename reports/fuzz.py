@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 from typing import Final
 
 from quorumquake.checkers.requests.judge import CHANGE
 from quorumquake.checkers.store.programs import CHECKER
 from quorumquake.harness.config.options import CERTIFICATES
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.steps import (
     EDGES,
@@ -221,7 +221,7 @@ def _in_full(result: FuzzResult, resume: str) -> str:
 
 def _resume_command(result: FuzzResult) -> str:
     cluster = [] if result.cluster == "docker" else _access_options(result.cluster_options)
-    return shlex.join(["quorumquake", "fuzz", "--resume", result.folder, *cluster])
+    return command_text("fuzz", "--resume", result.folder, *cluster)
 
 
 def _access_options(words: list[str]) -> list[str]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 from pathlib import Path
 from typing import Any, Final, Literal
 from urllib.parse import quote
@@ -12,6 +11,7 @@ import msgspec
 
 from quorumquake.checkers.anomalies import rests_on_time
 from quorumquake.checkers.incidents.gist import gist_sentence, with_gist
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.finding import CRASHES
 from quorumquake.harness.core.text import printable, upper_first
@@ -72,7 +72,7 @@ class IndexRow(msgspec.Struct):
         if os.path.isfile(folder / REPORT):  # noqa: PTH113 (it never raises)
             self.link = quote(os.fsencode(f"{path}/{REPORT}"))
         elif self.verdict != "damaged":
-            self.advice = shlex.join(["quorumquake", "report", str(folder)])
+            self.advice = command_text("report", str(folder))
 
 
 def read_for_index(path: Path, type_: Any) -> Any:

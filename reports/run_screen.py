@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-import shlex
 from collections import Counter
 from collections.abc import Sequence
 from typing import Final
@@ -16,6 +15,7 @@ from quorumquake.checkers.progress.checker import NAME as PROGRESS
 from quorumquake.checkers.progress.checker import UNJUDGED
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.write_outages import write_outage_in
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
 from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.reach import ROWS
@@ -90,7 +90,7 @@ def run_screen(
     _add_tested(screen, results, seen, folder)
     if results.valid is True:
         _add_untested(screen, results, untested)
-    command = shlex.join(["quorumquake", "report", str(folder.path)])
+    command = command_text("report", str(folder.path))
     if not is_report_stale:
         screen.verbatim("report", str(folder.report) if folder.report.exists() else command)
     if results.valid is not True:
@@ -209,7 +209,7 @@ def _add_untested(screen: FirstScreen, results: Results, untested: Sequence[str]
 
 def _add_commands(screen: FirstScreen, folder: RunFolder, replay_options: Sequence[str]) -> None:
     run = str(folder.path)
-    screen.verbatim("replay", shlex.join(["quorumquake", "replay", run, *replay_options]))
+    screen.verbatim("replay", command_text("replay", run, *replay_options))
     with contextlib.suppress(UsageError):  # the report says that the index of the data is damaged
         if (kept := read_kept_data(folder)) and not kept.why_not:
             screen.verbatim("kept data", kept.restore_command(run))

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.losses import is_permitted_loss
 from quorumquake.harness.core.reach import total_reach
@@ -54,9 +54,7 @@ def runs_screen(outcomes: Mapping[str, RunOutcome], code: ExitCode, tested: str,
     screen.fact("tested", tested)
     _add_coverage(screen, list(outcomes.values()))
     if folders := [Path(each.folder).parent for each in outcomes.values() if each.folder]:
-        screen.verbatim(
-            "index", shlex.join(["quorumquake", "report", str(index or os.path.commonpath(folders) or ".")])
-        )
+        screen.verbatim("index", command_text("report", str(index or os.path.commonpath(folders) or ".")))
     return screen.text("The report of each run has the rest, and --details prints more.")
 
 

@@ -13,6 +13,7 @@ from quorumquake.checkers.library.blame import CLIENT_DAMAGE
 from quorumquake.checkers.models import weakest_broken
 from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.checkers.run.write_outages import write_outage_in
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.text import (
     count,
@@ -147,7 +148,7 @@ def _add_advisories(page: Page, results: Results) -> None:
 
 def _add_run_folder(page: Page, run: Path, replay_options: Sequence[str]) -> None:
     page.verbatim("run", str(run))
-    page.verbatim("replay", shlex.join(["quorumquake", "replay", str(run), *replay_options]))
+    page.verbatim("replay", command_text("replay", str(run), *replay_options))
     if data := describe_kept_data(RunFolder(run), str(run)):
         page.verbatim("data", data)
 

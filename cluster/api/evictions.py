@@ -1,4 +1,4 @@
-"""Sees to it that a command leaves no store evicted as slow, on a cluster that outlives the command.
+"""Ends or reports the evictions of slow stores, on a cluster that outlives the command.
 
 A fault can make PD evict a store, which then leads no region for half an hour after the fault has ended.
 """

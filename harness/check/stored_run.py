@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import platform
-import shlex
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -14,6 +13,7 @@ from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.config.options import UNNAMED_HOSTS, RunSpec
 from quorumquake.harness.config.public_options import public_spec
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.traces import TRACE_SEED
 from quorumquake.harness.core.verdict import Results
@@ -84,7 +84,7 @@ def why_kept(stored: Results, new: Results) -> str:
 
 def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: str = "") -> None:
     """Write ``spec.json``: the spec without credentials, and the versions of everything that took part."""
-    replay = shlex.join(["quorumquake", "replay", str(folder.path), *spec.replay_options()])
+    replay = command_text("replay", str(folder.path), *spec.replay_options())
     content = {
         "schema_version": FORMAT if folder.is_long else 1,
         **msgspec.to_builtins(spec),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shlex
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -99,7 +98,7 @@ def _folder_of_run(target: Path) -> Path:
         if not (runs := list(find_runs(target))):
             raise
     failed = sorted(printable(str(run.path), 300) for run in runs if _has_failed(run))
-    listing = shlex.join(["quorumquake", "list", "runs", "--out", str(target)])
+    listing = command_text("list", "runs", "--out", str(target))
     problem = f"{target} is not a run, but has {count(len(runs), 'run')} below it"
     if not failed:
         raise UsageError(f"{problem}, and none has anything to report; `{listing}` shows their verdicts")

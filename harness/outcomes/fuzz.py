@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import re
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +14,7 @@ from quorumquake.checkers.anomalies import failing_option
 from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.checkers.shipped.programs import resembled_crash
 from quorumquake.checkers.store.programs import CRASH
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.finding import Finding
@@ -129,7 +129,7 @@ class FuzzResult(msgspec.Struct):
 
     def repeat_command(self, finding: FuzzFinding) -> str:
         """Return the command that repeats a finding."""
-        return shlex.join(["quorumquake", "fuzz", str(Path(finding.folder) / "program.json"), *self.cluster_options])
+        return command_text("fuzz", str(Path(finding.folder) / "program.json"), *self.cluster_options)
 
     def all_crashes(self) -> list[Crash]:
         """Return ``crashes`` with their facts."""
@@ -203,6 +203,23 @@ class FuzzResult(msgspec.Struct):
                 each.known = self.known[-1].label
         self.warnings += filter(None, (entry.warning() for entry in entries_of([self.known])))
 
+    def _set_exit_codes(self) -> list[str]:
+        """Give each finding its exit code. Return the broken rules that only resemble a known bug."""
+        advisory = {"broken-rules": self.broken_rules, "changes": self.changes}
+        unproved: list[str] = []
+        for each in self.findings:
+            code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
+            if each.crowding and code == ExitCode.ANOMALY:
+                code = ExitCode.UNKNOWN
+            how = advisory.get(failing_option(each.anomaly), "fail")
+            if not how and each.recognised:  # a broken rule that is a known bug, or may be one
+                code = ExitCode.VALID if each.match else ExitCode.UNKNOWN
+                unproved += [each.anomaly] if code and not each.known else []
+            is_reported = how == "report"
+            is_reported |= self.excuses_base and each.is_of_base
+            each.exit_code = ExitCode.VALID if each.known or is_reported else code
+        return unproved
+
     def conclude(
         self,
         entries: Sequence[KnownAnomaly],
@@ -218,19 +235,7 @@ class FuzzResult(msgspec.Struct):
         that the user named, and that no program had.
         """
         self._accept(entries, only_new=only_new)
-        advisory = {"broken-rules": self.broken_rules, "changes": self.changes}
-        unproved: list[str] = []
-        for each in self.findings:
-            code = _OF_LIBRARY[self.client_anomalies] if each.violation.by_library else ExitCode.ANOMALY
-            if each.crowding and code == ExitCode.ANOMALY:
-                code = ExitCode.UNKNOWN
-            how = advisory.get(failing_option(each.anomaly), "fail")
-            if not how and each.recognised:  # a broken rule that is a known bug, or may be one
-                code = ExitCode.VALID if each.match else ExitCode.UNKNOWN
-                unproved += [each.anomaly] if code and not each.known else []
-            is_reported = how == "report"
-            is_reported |= self.excuses_base and each.is_of_base
-            each.exit_code = ExitCode.VALID if each.known or is_reported else code
+        unproved = self._set_exit_codes()
         new = [each for each in self.findings if not each.known]
         anomalies = sum(each.exit_code == ExitCode.ANOMALY and each.anomaly != CHANGE for each in new)
         changes = count(changed, "change") if (changed := sum(each.anomaly == CHANGE for each in new)) else ""

@@ -212,7 +212,7 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
             mapping=spec.mapping or str(content.get(MAPPING, "")),
             faults=faults,
             keeps_times=keeps_times,
-            extends=spec.extends and not keeps_times,  # it would add faults that nobody wrote
+            extends=spec.extends and not keeps_times,  # an extension would add faults that the file lacks
             operations=None if operations is None else _read_operations(operations, spec, where),
         ),
         recorded,

@@ -40,5 +40,5 @@ def were_drawn(faults: Sequence[PlannedFault], path: Path, limit_ns: int) -> boo
 
 
 def _has_drawn_times(faults: Iterable[PlannedFault]) -> bool:
-    """Return whether a fault starts between two milliseconds, which no person writes."""
+    """Return whether a fault starts between two milliseconds, which shows that its time was drawn."""
     return any(fault.start % MILLISECOND for fault in faults)

@@ -26,6 +26,6 @@ def is_dry_run() -> bool:
 
 
 def say_assumed(sentence: str) -> None:
-    """Tell the user of a dry run what its plan assumes."""
+    """Report an assumption of the plan, if this is a dry run."""
     if say := _SAY.get():
         say(sentence)

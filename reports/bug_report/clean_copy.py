@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import re
-import shlex
 import shutil
 import zlib
 from collections.abc import Callable, Iterator, Sequence
@@ -15,6 +14,7 @@ import msgspec
 
 from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, RUN, RUNNING_CODE, TRACES, RunSpec
 from quorumquake.harness.config.public_options import public_spec
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.credentials import lines_without_secrets, without_secrets
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import open_regular
@@ -156,7 +156,7 @@ class CleanCopy:
         placeholders = {RUN[name].field: word for name, word in _OF_ACCESS.items() if content.get(RUN[name].field)}
         content |= placeholders | {"trace_url": "", "known": "", "out": RUN["out"].default, "workload_folder": ""}
         spec = RunSpec.of(content)
-        of_scenario = shlex.join(["quorumquake", "run", "--scenario", SCENARIO, *spec.replay_options()])
+        of_scenario = command_text("run", "--scenario", SCENARIO, *spec.replay_options())
         content["command"] = spec.command_line() if spec.faults is None else of_scenario
         if self.hides_cluster:
             content["description"] = _public_description(content.get("description") or {})

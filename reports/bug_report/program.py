@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 from typing import Final
 
@@ -12,6 +11,7 @@ from quorumquake.checkers.requests.judge import OF_OTHER
 from quorumquake.checkers.store.programs import CRASH, STUCK
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import CERTIFICATES, RUN
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.credentials import REMOVED, without_secrets
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Anomaly, Results
@@ -54,7 +54,7 @@ def program_facts(result: FuzzResult, finding: FuzzFinding | None, *, hides_clus
     return IssueFacts(
         versions=named_lines(versions),
         machine=named_lines(servers.machine or {"servers": "not recorded"}),
-        command=shlex.join(["quorumquake", "fuzz", *what, *_public_options(result.cluster_options)]),
+        command=command_text("fuzz", *what, *_public_options(result.cluster_options)),
         settings=[] if hides_cluster else without_secrets(setting_lines(servers)),
         shrunk=None,
         expected=expectation(Results(), anomaly),

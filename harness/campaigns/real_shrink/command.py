@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shlex
 import shutil
 import time
 from collections.abc import Mapping
@@ -273,7 +272,7 @@ def _result_of(search: VariantSearch, repeats: _Repeats, best: Scenario, file: P
         tried=tried,
         other_findings=repeats.others,
         scenario=scenario_text(best),
-        repeat=shlex.join(["quorumquake", "run", "--scenario", str(file), *best.spec.replay_options()]),
+        repeat=command_text("run", "--scenario", str(file), *best.spec.replay_options()),
         exit_code=ExitCode.ANOMALY if any(each.folders for each in tried) else ended,
     )
 

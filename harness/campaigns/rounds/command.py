@@ -97,9 +97,9 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
         machines = stack.enter_context(workers(options.scheduler, simulated=False))
         usable, common = survey(machines, sample, tally.diff)
-        demand = Demand.of_round(round_spec(sample), in_lockstep=bool(tally.lockstep))
-        plans = plan_machines(usable, demand, options.jobs, limits.trials)
-        jobs = side_by_side(plans)
+        spec = round_spec(sample)
+        demand = Demand.of_round(spec, in_lockstep=bool(tally.lockstep))
+        jobs = side_by_side(plan_machines(usable, demand, options.jobs, limits.trials))
         tally.nemeses, tally.changed_code = common.nemeses, common.changed_code
         tally.set_themes(common.themes)
         on_known_bugs = leave_out_triggers(tally, common.version)
@@ -131,7 +131,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
             codes.append(ExitCode.INTERRUPTED)
         code = worst_code([*codes, code_of_search(tally)])
         summary = summarise_search(folder, tally, code, interrupted=is_stopped, version=common.version)
-        tested = _tested_words(round_spec(sample), common.version)
+        tested = _tested_words(spec, common.version)
         return _present(msgspec.structs.replace(summary, tested=tested), options, junit_file)
 
 

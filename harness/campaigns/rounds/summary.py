@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import shlex
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
@@ -19,6 +18,7 @@ from quorumquake.harness.campaigns.rounds.groups import rounds_by_finding
 from quorumquake.harness.campaigns.rounds.guide import new_states
 from quorumquake.harness.campaigns.rounds.harm import harm_words
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.rules import BROKEN_RULE
@@ -204,7 +204,7 @@ def _steps_in(file: str) -> int:
 def _how_to_repeat(ended: Round, finding: Finding, folder: Path) -> tuple[str, str]:
     """Return the file that repeats a round's finding, and the command; both are empty if there is no such file."""
     repeat = sort_of(ended.recipe).repeat(finding, folder / ended.folder) if ended.folder else None
-    return (str(repeat.file), shlex.join(["quorumquake", *repeat.words])) if repeat else ("", "")
+    return (str(repeat.file), command_text(*repeat.words)) if repeat else ("", "")
 
 
 def shared_traits(failing: Sequence[Round], valid: Sequence[Round]) -> list[SharedTrait]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -12,6 +11,7 @@ import msgspec
 from quorumquake.harness.campaigns.forgiveness import may_forgive
 from quorumquake.harness.campaigns.tally import Count, Tally
 from quorumquake.harness.config.public_options import public_command_line
+from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.history.run_folder import REPORT, SCENARIO
 from quorumquake.harness.outcomes.simulated import SearchSummary
@@ -58,7 +58,7 @@ class SimulatedTally(Tally, kw_only=True):
                 path = Path(os.path.normpath(folder / kept.folder))
                 finding.report = str(path / REPORT)
                 if kept.is_shrunk:
-                    finding.command = shlex.join(["quorumquake", "run", "--scenario", str(path / SCENARIO)])
+                    finding.command = command_text("run", "--scenario", str(path / SCENARIO))
 
     def note_missed(self) -> None:
         """Let the summary of a search that has ended name the user's nemeses that no valid run had."""

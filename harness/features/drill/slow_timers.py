@@ -1,4 +1,4 @@
-"""Tells the user why the failures of a drill last longer than usual."""
+"""Reports the election timers that prolong the failures of a drill."""
 
 from __future__ import annotations
 
