@@ -1,7 +1,7 @@
-"""Puts the Go programs into a wheel, if ``QUORUMQUAKE_WHEEL`` names a platform; see ``make wheels``.
+"""Puts the Go program into a wheel, if ``QUORUMQUAKE_WHEEL`` names a platform; see ``make wheels``.
 
-Go builds them for every platform on any machine. Without the variable, the wheel is for all platforms, and
-quorumquake builds the programs at the first use of client-go.
+Go builds it for every platform on any machine. Without the variable, the wheel is for all platforms, and
+quorumquake builds the program at the first use of client-go.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class Platform(NamedTuple):
     tag: str  # {} is the oldest version of macOS
 
 
-# The programs for Linux are static: they need neither glibc nor musl. The tags name old versions of both.
+# The program for Linux is static: it needs neither glibc nor musl. The tags name old versions of both.
 PLATFORMS = {
     "linux-x86_64": Platform("linux", "x86_64", "linux", "amd64", "manylinux_2_17_x86_64.musllinux_1_1_x86_64"),
     "linux-aarch64": Platform("linux", "aarch64", "linux", "arm64", "manylinux_2_17_aarch64.musllinux_1_1_aarch64"),
@@ -57,7 +57,7 @@ class ClientGoHook(BuildHookInterface):
         return []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Build the programs, and add them to the wheel."""
+        """Build the program, and add it to the wheel."""
         name = os.environ.get(VARIABLE)
         if not name or version != "standard":
             return
@@ -67,13 +67,10 @@ class ClientGoHook(BuildHookInterface):
         from quorumquake.harness.system import go_program  # noqa: PLC0415 (found by the line above)
 
         self._folder = Path(tempfile.mkdtemp())
-        oldest = ""
-        for program in go_program.PROGRAMS:
-            file = self._folder / go_program.program_name(program, platform.system, platform.machine)
-            build.compile_program(build.find_go(), program, file, GOOS=platform.goos, GOARCH=platform.goarch)
-            build_data["force_include"][str(file)] = str(go_program.PACKAGED.relative_to(self.root) / file.name)
-            if platform.system == "darwin":
-                oldest = oldest_macos(file)  # the same for all that one Go has built
+        file = self._folder / go_program.program_name(platform.system, platform.machine)
+        build.compile_program(build.find_go(), go_program.GO_SOURCES, file, GOOS=platform.goos, GOARCH=platform.goarch)
+        build_data["force_include"][str(file)] = str(go_program.PACKAGED.relative_to(self.root) / file.name)
+        oldest = oldest_macos(file) if platform.system == "darwin" else ""
         build_data["tag"] = f"py3-none-{platform.tag.format(oldest)}"
         build_data["pure_python"] = False
 
@@ -85,7 +82,7 @@ class ClientGoHook(BuildHookInterface):
         return build
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
-        """Remove the programs once they are in the wheel."""
+        """Remove the program once it is in the wheel."""
         del version, build_data, artifact_path
         if self._folder is not None:
             shutil.rmtree(self._folder)

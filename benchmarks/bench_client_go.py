@@ -32,7 +32,7 @@ def bare(url: str, folder: str) -> None:
     program = Path(folder) / "bare_append"
     if not program.exists():
         command = [build.find_go(), "build", "-buildvcs=false", "-o", str(program), str(LOOP)]
-        subprocess.run(command, cwd=build.CLIENT.sources, check=True)  # with the modules of the harness's own program
+        subprocess.run(command, cwd=build.GO_SOURCES, check=True)  # with the modules of the harness's own program
     shares = [str(read_share(number)) for number in range(PROCESSES)]
     limits = [str(PROCESSES), str(WARM_UP_S), str(SLICE_S)]
     subprocess.run([program, url.removeprefix("pd://"), *limits, *shares], check=True)

@@ -23,18 +23,7 @@ from typing import Final, NamedTuple
 
 from peer_histories import PROCESSES, File, provide
 
-from quorumquake.harness.history.native_build import reader_program
-
 CHECK: Final = (sys.executable, "-m", "quorumquake", "check")
-WITHOUT_GO: Final = """
-import os
-os.environ["OPENBLAS_NUM_THREADS"] = "1"  # as the command does before it imports numpy
-from quorumquake.harness import cli
-from quorumquake.harness.history import reader
-reader.read_natively = lambda *_: None
-raise SystemExit(cli.main())
-"""
-CHECK_IN_PYTHON: Final = (sys.executable, "-c", WITHOUT_GO, "check")
 AWDIT: Final = (  # the work, our model, its level, the goal
     ("read committed", "read-committed", "read-committed", 0.8),
     ("read atomic", "read-atomic", "read-atomic", 1),
@@ -85,8 +74,6 @@ class Row(NamedTuple):
 
 
 def main(folder: Path, size: int, *, alone: bool, only: str, tries: int) -> None:
-    if reader_program() is None:
-        print("Python reads all histories, because Go could not build the reader", file=sys.stderr)
     peers = (None, None) if alone else (shutil.which("awdit"), build_porcupine(folder))
     rows = [row for row in (*beside_peers(size, *peers), *beside_itself(size)) if only in f"{row.work} {row.beside}"]
     provide(folder, [command.file for row in rows for command in (row.own, row.other) if command])
@@ -120,11 +107,10 @@ def beside_itself(size: int) -> Iterator[Row]:
         long, short = (Command((*CHECK, "--model", "transactional-causal"), File(name, n)) for n in (size, size // 10))
         yield Row(work, long, f"{size // 10:,} operations", short, 12)
     for name in ("registers", "list-append"):
-        json = Command(CHECK_IN_PYTHON, File(name, size // 5))
-        forms = (("txt", "history.txt", CHECK), ("csv", "CSV", CHECK), ("csv", "CSV without Go", CHECK_IN_PYTHON))
-        for suffix, form, check in forms:
-            own = Command(check, File(name, size // 5, suffix))
-            yield Row(f"{name} in {form}, {size // 5:,}", own, "JSON lines in Python", json, 2, of_memory=True)
+        json = Command(CHECK, File(name, size // 5))
+        for suffix, form in (("txt", "history.txt"), ("csv", "CSV")):
+            own = Command(CHECK, File(name, size // 5, suffix))
+            yield Row(f"{name} in {form}, {size // 5:,}", own, "JSON lines", json, 2, of_memory=True)
 
 
 def line_of(row: Row, own: Usage, other: Usage | None = None) -> str:

@@ -1,7 +1,5 @@
 """CPU seconds and memory of reading a history into columns in a fresh process: JSON lines, EDN, history.txt and CSV.
 
-The Go program reads long files, if there is a Go to build it; then Python does it alone.
-
     python benchmarks/bench_reading.py [OPERATIONS ...]        (default: 100000 1000000)
 
 Goals for 1,000,000 operations (2,000,000 entries): registers as JSON lines at most 4 s, list-append at most 12 s, EDN
@@ -27,14 +25,11 @@ from verdicts import confirm
 from quorumquake.checkers.register.columns import RegisterEncoder
 from quorumquake.checkers.txn.columns import ListAppendEncoder, RwRegisterEncoder
 from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.history import reader
 from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.native_build import reader_program
 
 CLIENTS = 32
-PYTHON = "python"
-WAYS = (("jsonl", "go"), ("edn", "go"), ("jsonl", PYTHON), ("edn", PYTHON), ("txt", PYTHON), ("csv", PYTHON))
+SUFFIXES = ("jsonl", "edn", "txt", "csv")
 
 
 def registers(rng: random.Random, count: int) -> Iterator[tuple[str, list, list]]:
@@ -86,25 +81,24 @@ KINDS = {
 
 
 def main(sizes: list[int]) -> None:
-    ways = [(suffix, way) for suffix, way in WAYS if way == PYTHON or reader_program()]
-    print(f"{'history':<12} {'operations':>10} {'format':>6} {'by':>6} {'file MB':>8} {'CPU s':>8} {'peak MB':>8}")
+    print(f"{'history':<12} {'operations':>10} {'format':>6} {'file MB':>8} {'CPU s':>8} {'peak MB':>8}")
     for kind in KINDS:
         for size in sizes:
             with tempfile.TemporaryDirectory() as name:
                 generate(Path(name), kind, size)
                 write_text(Path(name) / "history.jsonl", Path(name) / "history.txt")
                 write_csv(Path(name) / "history.jsonl", Path(name) / "history.csv")
-                for suffix, way in ways:
+                for suffix in SUFFIXES:
                     path = Path(name) / f"history.{suffix}"
                     done = subprocess.run(
-                        [sys.executable, __file__, "--measure", kind, str(path), way],
+                        [sys.executable, __file__, "--measure", kind, str(path)],
                         check=True,
                         stdout=subprocess.PIPE,
                         text=True,
                     )
                     cpu, peak = done.stdout.split()
                     megabytes = path.stat().st_size >> 20
-                    print(f"{kind:<12} {size:>10} {suffix:>6} {way:>6} {megabytes:>8} {cpu:>8} {peak:>8}", flush=True)
+                    print(f"{kind:<12} {size:>10} {suffix:>6} {megabytes:>8} {cpu:>8} {peak:>8}", flush=True)
 
 
 def generate(folder: Path, kind: str, size: int) -> None:
@@ -134,18 +128,16 @@ def entries(rng: random.Random, operations: Iterator[tuple[str, list, list]], cl
         index += 1
 
 
-def measure(kind: str, path: Path, way: str) -> None:
-    """Print the CPU seconds of the whole process and of the Go program, and the peak of the process in MB."""
-    if way == PYTHON:
-        reader.read_natively = lambda *_: None
+def measure(kind: str, path: Path) -> None:
+    """Print the CPU seconds of the whole process, and its peak in MB."""
     History.load(path, KINDS[kind][1]())
-    usages = [resource.getrusage(who) for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)]
-    print(f"{sum(usage.ru_utime + usage.ru_stime for usage in usages):.2f} {usages[0].ru_maxrss // 1024}")
+    usage = resource.getrusage(resource.RUSAGE_SELF)
+    print(f"{usage.ru_utime + usage.ru_stime:.2f} {usage.ru_maxrss // 1024}")
     confirm(path)
 
 
 if __name__ == "__main__":
     if sys.argv[1:2] == ["--measure"]:
-        measure(sys.argv[2], Path(sys.argv[3]), sys.argv[4])
+        measure(sys.argv[2], Path(sys.argv[3]))
     else:
         main([int(argument) for argument in sys.argv[1:]] or [100_000, 1_000_000])

@@ -14,7 +14,7 @@ import sys
 from quorumquake.cluster.tikv.clients.client_go.build import find_go
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.system.go_program import CLIENT, run_go
+from quorumquake.harness.system.go_program import GO_SOURCES, run_go
 
 GOAL = 0.03
 STORES = 4
@@ -28,7 +28,7 @@ def main() -> int:
         print(f"skipped: {failure}")
         return 0
     options = ["-trimpath", "-vet=off", "-run=^$", "-bench=Second", f"-benchtime={seconds}x"]
-    done = run_go([go, "test", *options, "./transcript"], {}, cwd=CLIENT.sources)
+    done = run_go([go, "test", *options, "./transcript"], {}, cwd=GO_SOURCES)
     if done.returncode:
         print(done.stdout, done.stderr)
         return 1

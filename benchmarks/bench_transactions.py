@@ -164,11 +164,10 @@ def measure(file: Path, name: str, *, valid: bool) -> None:
     (checker,) = kind.checkers()
     verdict = checker.check(history, CheckContext(models=(ASKED[name],)))
     checked = time.process_time()
-    usage, program = (resource.getrusage(who) for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
-    read = program.ru_utime + program.ru_stime  # by the Go program
-    total = usage.ru_utime + usage.ru_stime - (known - loaded) + read
+    usage = resource.getrusage(resource.RUSAGE_SELF)
+    total = usage.ru_utime + usage.ru_stime - (known - loaded)
     outcome = f"{verdict.valid} {verdict.counts or ''} {verdict.note}"
-    times = " ".join(f"{t:.2f}" for t in (loaded - begin + read, known - loaded, checked - known, total))
+    times = " ".join(f"{t:.2f}" for t in (loaded - begin, known - loaded, checked - known, total))
     print(f"{times} {usage.ru_maxrss // 1024} {outcome}")
     del history, txns
     confirm(file, valid=valid, models=(ASKED[name],))

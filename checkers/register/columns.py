@@ -43,7 +43,6 @@ class RegisterEncoder:
     cumulative = True  # names are numbered as they appear
     fields: tuple[str, ...] = ("key", "value", "old")
     row_fields: tuple[str, ...] = ()
-    is_native = True
 
     def __init__(self, codes: Mapping[str, int] = REGISTER_F) -> None:
         """``codes`` has the kind of operation for each ``f``."""

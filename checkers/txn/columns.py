@@ -172,7 +172,6 @@ class RwRegisterEncoder(_TxnEncoder):
     """The ``RowEncoder`` of rw-register. ``NIL`` is the initial state."""
 
     name = "rw-register"
-    is_native = True
     _write = "w"
     _initial = NIL
 
@@ -181,7 +180,6 @@ class ListAppendEncoder(_TxnEncoder):
     """The ``RowEncoder`` of list-append. Both nil and the empty list are the initial state."""
 
     name = "list-append"
-    is_native = True
     _write = "append"
     _of_lists = True
 

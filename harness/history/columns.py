@@ -15,7 +15,7 @@ import zlib
 from array import array
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import IO, Final
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -268,19 +268,6 @@ def read_chunks(path: Path, encoder: RowEncoder) -> Iterator[Chunk]:
             if not _is_consistent(header, chunk.columns):
                 return
             yield chunk
-
-
-def receive_chunk(pipe: IO[bytes], encoder: RowEncoder) -> Chunk:
-    """Read a chunk that the Go program has just made. It has no checksums, and its numbers are not checked.
-
-    Raises:
-        ValueError: it is incomplete, or no chunk of this encoder.
-    """
-    magic, size, _ = _PREFIX.unpack(pipe.read(_PREFIX.size).ljust(_PREFIX.size, b"\0"))
-    header = _header(pipe.read(size), encoder) if magic == _MAGIC else None
-    if header is None:
-        raise ValueError("not a chunk of this encoder")
-    return _unpack(header, pipe.read(_payload_length(header)))
 
 
 def _header(raw: bytes, encoder: RowEncoder) -> ChunkHeader | None:

@@ -12,7 +12,7 @@ import contextlib
 import io
 import re
 from array import array
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
@@ -23,7 +23,7 @@ from quorumquake.harness.core.credentials import public_op
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import DIGITS
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
-from quorumquake.harness.history.columns import NEMESIS_CODE, TYPE_CODES, TYPES, Chunk
+from quorumquake.harness.history.columns import NEMESIS_CODE, TYPE_CODES, TYPES
 from quorumquake.harness.history.nesting import TOO_DEEP, has_deep_line, is_too_deep
 from quorumquake.harness.history.source import Source
 
@@ -45,16 +45,6 @@ class Block(NamedTuple):
     lengths: Integers  # of the spans, in bytes
 
 
-class GoOutput(NamedTuple):
-    """What the Go reader returns: batches of columns, and the numbers in its last line. Neither list is empty."""
-
-    chunks: list[Chunk]
-    numbers: list[int]
-
-
-GoReader = Callable[..., GoOutput | None]  # takes further arguments of the program; None: it has not read the file
-
-
 class Format(Protocol):
     """A file format.
 
@@ -72,10 +62,6 @@ class Format(Protocol):
         Raises:
             Malformed: the file is not a history. All operations before the problem were yielded.
         """
-        ...
-
-    def native_chunks(self, source: Source, run: GoReader) -> list[Chunk] | None:
-        """Read the whole file by calling ``run``; return None if Python must read the file instead."""
         ...
 
     def op(self, text: bytes, index: int) -> Op:
@@ -203,11 +189,6 @@ class JsonLines:
                 first += len(block.ops)
                 time = int(block.time[-1])
             start += len(text)
-
-    def native_chunks(self, source: Source, run: GoReader) -> list[Chunk] | None:
-        """Return the columns of the Go reader if they cover the whole file; else None."""
-        output = run()
-        return output.chunks if output and output.chunks[-1].header.end >= source.size else None
 
     def op(self, text: bytes, index: int) -> Op:
         """Decode one JSON line into an operation."""

@@ -18,7 +18,6 @@ from quorumquake.harness.core.interfaces import EncodesMany, RowEncoder
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import Chunk, ChunkHeader, encode, make_chunk, read_chunks, split_columns
 from quorumquake.harness.history.format import Block, Format, history_error, ints, validated
-from quorumquake.harness.history.native import read_natively
 from quorumquake.harness.history.run_folder import HISTORY
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.tuning import no_garbage_collection
@@ -46,8 +45,6 @@ def read(source: Source, form: Format, encoder: RowEncoder, columns: Path | None
     chunks = [] if columns is None else _matching_chunks(source, columns, encoder)
     if chunks and chunks[-1].header.end < source.size and getattr(encoder, "cumulative", False):
         chunks = []  # this encoder has not seen the operations in them
-    if not chunks and (native := read_natively(source, form, encoder)):
-        return native
     start = chunks[-1].header.end if chunks else 0
     time = int(chunks[-1].columns["time"][-1]) if chunks else 0
     blocks = form.blocks(source, start, _count_ops(chunks), time)

@@ -1,8 +1,4 @@
-"""Finds the Go programs of quorumquake: in the installed wheel, or in the user's cache folder.
-
-``cluster.tikv.clients.client_go.build`` builds both with the Go that this module finds.
-``harness.history.native_build`` builds the reader alone.
-"""
+"""Finds the Go program of quorumquake, in the installed wheel or in the user's cache folder, and a Go to build it."""
 
 from __future__ import annotations
 
@@ -19,41 +15,26 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-_ROOT: Final = Path(__file__).parents[2]
+PROGRAM_NAME: Final = "client-go"
+GO_SOURCES: Final = Path(__file__).parents[2] / "cluster" / "tikv" / "clients" / "client_go" / "program"
 PACKAGED: Final = Path(__file__).parent / "built"  # a folder that only the wheels for a platform have
 _BUILD: Final = ("build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o")
 
 
-class GoProgram(NamedTuple):
-    """A program, and the folder of its Go module."""
-
-    name: str
-    sources: Path
-
-    @property
-    def oldest_go(self) -> str:
-        """The oldest version of Go that can build the program."""
-        return self.requires(r"^go (\S+)$")
-
-    def requires(self, pattern: str) -> str:
-        """Return the version that a pattern finds in ``go.mod``."""
-        match = re.search(pattern, (self.sources / "go.mod").read_text(), re.MULTILINE)
-        assert match is not None
-        return match[1]
-
-
-CLIENT: Final = GoProgram("client-go", _ROOT / "cluster" / "tikv" / "clients" / "client_go" / "program")
-READER: Final = GoProgram("reader", _ROOT / "harness" / "history" / "go_reader")  # of long histories
-PROGRAMS: Final = (CLIENT, READER)
+def required_version(name: str) -> str:
+    """Return the version of a module, or of ``go`` itself, that the program's ``go.mod`` requires."""
+    match = re.search(rf"^\s*{re.escape(name)} (\S+)", (GO_SOURCES / "go.mod").read_text(), re.MULTILINE)
+    assert match is not None
+    return match[1]
 
 
 @functools.cache
-def built_program(program: GoProgram) -> Path:
-    """Return the path of a program's binary: in the wheel, or else in the cache, where it may not exist yet."""
-    name = program_name(program, sys.platform, platform.machine())
+def built_program() -> Path:
+    """Return the path of the program's binary: in the wheel, or else in the cache, where it may not exist yet."""
+    name = program_name(sys.platform, platform.machine())
     if (packaged := PACKAGED / name).exists():
         return packaged
-    return cache_folder(program.name) / name
+    return cache_folder(PROGRAM_NAME) / name
 
 
 def cache_folder(name: str) -> Path:
@@ -61,17 +42,16 @@ def cache_folder(name: str) -> Path:
     return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "quorumquake" / name
 
 
-def program_name(program: GoProgram, system: str, machine: str) -> str:
-    """Return the file name of a program's binary: a hash of its sources and the platform, so none is outdated.
+def program_name(system: str, machine: str) -> str:
+    """Return the file name of the program's binary: a hash of its sources and the platform, so none is outdated.
 
     Args:
-        program: the program.
         system: ``sys.platform`` there.
         machine: ``platform.machine()`` there.
     """
     content = hashlib.sha256(f"{system} {machine}".encode())
-    for source in sorted(each for each in program.sources.rglob("*.*") if not each.name.endswith("_test.go")):
-        content.update(b"%s\0%s\0" % (source.relative_to(program.sources).as_posix().encode(), source.read_bytes()))
+    for source in sorted(file for file in GO_SOURCES.rglob("*.*") if not file.name.endswith("_test.go")):
+        content.update(b"%s\0%s\0" % (source.relative_to(GO_SOURCES).as_posix().encode(), source.read_bytes()))
     return content.hexdigest()[:16]
 
 
@@ -81,9 +61,9 @@ class Go(NamedTuple):
     command: str
     version: str
 
-    def can_build(self, program: GoProgram) -> bool:
+    def can_build(self) -> bool:
         """Whether this Go is new enough to build the program."""
-        return version_numbers(self.version) >= version_numbers(program.oldest_go)
+        return version_numbers(self.version) >= version_numbers(required_version("go"))
 
 
 def installed_gos() -> Iterator[Go]:
@@ -91,11 +71,9 @@ def installed_gos() -> Iterator[Go]:
     return (Go(command, _version_of(command)) for command in _go_commands())
 
 
-def run_build(
-    go: str, program: GoProgram, target: Path, variables: Mapping[str, str], **options: Any
-) -> subprocess.CompletedProcess[str]:
-    """Run ``go build`` with further environment variables. The options are those of ``subprocess.run``."""
-    return run_go([go, *_BUILD, str(target), "."], variables, cwd=program.sources, **options)
+def run_build(go: str, sources: Path, target: Path, variables: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
+    """Run ``go build`` in the folder of a module, with further environment variables."""
+    return run_go([go, *_BUILD, str(target), "."], variables, cwd=sources)
 
 
 def _go_commands() -> Iterator[str]:

@@ -16,7 +16,7 @@ from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.history.faults import NO_EFFECT
 from quorumquake.harness.history.raft_tally import RaftSighting, RaftTally
 from quorumquake.harness.history.run_folder import Journal, open_entries
-from quorumquake.harness.system.go_program import CLIENT
+from quorumquake.harness.system.go_program import GO_SOURCES
 from quorumquake.nemesis import churn, raft_triggers
 from quorumquake.nemesis.effects.base import reconcile
 from quorumquake.nemesis.registry import FAULTS, NEMESES
@@ -227,8 +227,8 @@ def test_mistakes_in_a_scenario(kind, given, said):
 
 
 def test_the_relay_has_the_same_names_of_messages():
-    source = (CLIENT.sources / "relay" / "messages.go").read_text()
-    source += (CLIENT.sources / "transcript" / "lines.go").read_text().partition("type line struct")[0]
+    source = (GO_SOURCES / "relay" / "messages.go").read_text()
+    source += (GO_SOURCES / "transcript" / "lines.go").read_text().partition("type line struct")[0]
     assert set(re.findall(r'"([a-z-]+)"', source)) == set(MESSAGE_NAMES)
 
 

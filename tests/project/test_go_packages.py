@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from quorumquake.harness.system.go_program import CLIENT
+from quorumquake.harness.system.go_program import GO_SOURCES
 
-PACKAGES = sorted({file.parent for file in CLIENT.sources.rglob("*.go")})
+PACKAGES = sorted({file.parent for file in GO_SOURCES.rglob("*.go")})
 each_package = pytest.mark.parametrize("package", PACKAGES, ids=lambda folder: folder.name)
 
 

@@ -1,4 +1,4 @@
-"""Runs Go's own checks on our Go programs."""
+"""Runs Go's own checks on our Go program."""
 
 import subprocess
 
@@ -8,13 +8,12 @@ from quorumquake.cluster.tikv.clients.client_go import build
 from tests.support.needs import GO_ENVIRONMENT, need_go, need_program
 
 pytestmark = pytest.mark.long
-each_program = pytest.mark.parametrize("program", build.PROGRAMS, ids=lambda program: program.name)
 
 
-def go(program, *words, **variables):
+def go(*words, **variables):
     done = subprocess.run(
         [need_go(), *words],
-        cwd=program.sources,
+        cwd=build.GO_SOURCES,
         env=GO_ENVIRONMENT | variables,
         capture_output=True,
         text=True,
@@ -24,18 +23,16 @@ def go(program, *words, **variables):
     return done.stdout
 
 
-@each_program
-def test_go_vet_has_no_complaint(program):
-    assert go(program, "vet", "./...") == ""
+def test_go_vet_has_no_complaint():
+    assert go("vet", "./...") == ""
 
 
-@each_program
-def test_the_tests_of_the_programs_pass_without_a_data_race(program):
+def test_the_tests_of_the_program_pass_without_a_data_race():
     need_program("cc", "build-essential")  # the race detector needs cgo
-    assert "ok " in go(program, "test", "-race", "-vet=off", "./...", CGO_ENABLED="1")
+    assert "ok " in go("test", "-race", "-vet=off", "./...", CGO_ENABLED="1")
 
 
 def test_the_program_needs_no_c_compiler_on_macos():
     """Otherwise no other machine could build the wheels for it."""
     template = "{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}"
-    assert go(build.CLIENT, "list", "-deps", "-f", template, ".", GOOS="darwin", CGO_ENABLED="1") == ""
+    assert go("list", "-deps", "-f", template, ".", GOOS="darwin", CGO_ENABLED="1") == ""

@@ -14,7 +14,7 @@ import pytest
 from packaging.requirements import Requirement
 
 from quorumquake.cluster.tikv.clients.client_go import build
-from quorumquake.harness.system.go_program import PROGRAMS, program_name
+from quorumquake.harness.system.go_program import GO_SOURCES, program_name
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -57,13 +57,11 @@ def test_the_wheel_has_the_shipped_findings(wheel):
 
 
 @pytest.mark.long
-def test_the_wheel_has_what_the_go_programs_are_built_of(wheel):
+def test_the_wheel_has_what_the_go_program_is_built_of(wheel):
     names = zipfile.ZipFile(wheel).namelist()
     assert "quorumquake/cluster/tikv/clients/client_go/program/main.go" in names
-    assert "quorumquake/harness/history/go_reader/go.mod" in names
-    for program in PROGRAMS:
-        for source in program.sources.resolve().rglob("*.*"):
-            assert f"quorumquake/{source.relative_to(ROOT)}" in names
+    for source in GO_SOURCES.resolve().rglob("*.*"):
+        assert f"quorumquake/{source.relative_to(ROOT)}" in names
 
 
 def test_the_wheel_has_what_the_rust_driver_is_built_of(wheel):
@@ -96,7 +94,7 @@ open(sys.argv[sys.argv.index("-o") + 1], "wb").write(program)
         ("macos-x86_64", "py3-none-macosx_13_0_x86_64", ("darwin", "x86_64")),
     ],
 )
-def test_the_wheel_for_a_platform_has_its_programs_and_tag(name, tag, platform, tmp_path, monkeypatch):
+def test_the_wheel_for_a_platform_has_its_program_and_tag(name, tag, platform, tmp_path, monkeypatch):
     go = tmp_path / "go"
     go.write_text(FAKE_GO.format(python=sys.executable))
     go.chmod(0o755)
@@ -109,8 +107,7 @@ def test_the_wheel_for_a_platform_has_its_programs_and_tag(name, tag, platform, 
     data = {"force_include": {}}
     hook.initialize("standard", data)
     assert data["tag"] == tag
-    places = [f"quorumquake/harness/system/built/{program_name(program, *platform)}" for program in PROGRAMS]
-    assert list(data["force_include"].values()) == places
+    assert list(data["force_include"].values()) == [f"quorumquake/harness/system/built/{program_name(*platform)}"]
     hook.finalize("standard", data, "")
     assert not any(Path(file).exists() for file in data["force_include"])
 

@@ -17,7 +17,6 @@ from quorumquake.harness.history.importers.entries import Entries
 from quorumquake.harness.history.importers.jepsen import Edn
 from quorumquake.harness.history.importers.json_file import JsonFile
 from quorumquake.harness.history.importers.names import Given, meanings, role_of
-from quorumquake.harness.history.importers.plain_files import PlainEdn, PlainJson
 from quorumquake.harness.history.importers.records import Plain, Syntax, Unusual, as_map
 from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet
 from quorumquake.harness.history.importers.spreadsheet.rows import Table, decode, find_table, read_rows, rows_of_records
@@ -75,9 +74,7 @@ def format_of(source: Source) -> Format:
     if isinstance(source, Translation):
         return TranslatedLines(source)
     syntax = _syntax_of(source)
-    if isinstance(syntax, JsonFile):
-        return PlainJson(syntax, source, foreign=False)
-    return PlainEdn(syntax, source) if isinstance(syntax, Edn) else Plain(syntax, source)
+    return Plain(syntax, source, foreign=not isinstance(syntax, JsonFile))
 
 
 def _translate(source: Source, given: Given) -> Translation:

@@ -16,8 +16,8 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, READ, Op, OpType
-from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, Chunk
-from quorumquake.harness.history.format import FIELDS, Block, GoReader, ints, make_block
+from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE
+from quorumquake.harness.history.format import FIELDS, Block, ints, make_block
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.names import role_of
 from quorumquake.harness.history.source import Source
@@ -120,7 +120,7 @@ def complete_reads(f: str | None, entry_type: str, value: Any) -> None:
                 step.append(None)
 
 
-def is_plain_name(f: str) -> bool:
+def _is_plain_name(f: str) -> bool:
     """Whether the checkers can take this name of a client's operation as it is, without a translation."""
     word = words.operation_of(f)
     return f not in words.UNCHECKED and word in (f, None) and word not in ("delete", "increment", "insert", "append")
@@ -180,12 +180,7 @@ class Plain:
             first = first + len(ops)
             time = int(block.time[-1])
             yield block
-        self.add_assumptions(source, has_gaps=has_gaps, is_untimed=is_untimed)
-
-    def native_chunks(self, source: Source, run: GoReader) -> list[Chunk] | None:
-        """Return None: the Go reader knows only the syntaxes in ``plain_files``."""
-        del source, run
-        return None
+        self._add_assumptions(source, has_gaps=has_gaps, is_untimed=is_untimed)
 
     def _block(self, ops: Sequence[Op], records: RecordBlock, asked: dict[Any, Any]) -> Block:
         try:
@@ -201,10 +196,10 @@ class Plain:
         block.type[block.process < 0] = INFO_CODE
         for op in () if self.is_literal else ops:
             complete_reads(op.f, op.type, op.value)
-        self.screen([op for op in ops if op.process != NEMESIS] if nemesis else ops, asked)
+        self._screen([op for op in ops if op.process != NEMESIS] if nemesis else ops, asked)
         return block
 
-    def screen(self, ops: Sequence[Op], asked: dict[Any, Any]) -> None:
+    def _screen(self, ops: Sequence[Op], asked: dict[Any, Any]) -> None:
         """Raise ``Unusual`` if a name, field or value of these client entries must be converted to Jepsen's form.
 
         ``asked`` maps each process to the argument of its last writing operation; this method updates it.
@@ -214,7 +209,7 @@ class Plain:
         noted = [op for op in ops if op.ext or op.error]
         names = {op.f for op in ops}
         roles = set(map(role_of, {name for op in noted for name in op.ext or ()} - self._ignored - _NOTES))
-        if not all(map(is_plain_name, names)) or not roles <= _HARMLESS | _CLOCKS:
+        if not all(map(_is_plain_name, names)) or not roles <= _HARMLESS | _CLOCKS:
             raise Unusual
         if any(op.f == READ and op.type != OK and words.says_absent(op.error) for op in noted if op.error):
             raise Unusual
@@ -269,7 +264,7 @@ class Plain:
                 self.unread[name] = None
         return op
 
-    def add_assumptions(self, source: Source, *, has_gaps: bool, is_untimed: bool) -> None:
+    def _add_assumptions(self, source: Source, *, has_gaps: bool, is_untimed: bool) -> None:
         """Record in ``source`` that the file has gaps in its indices, no times, or unread fields."""
         if has_gaps:
             source.assume(GAPS)

@@ -12,10 +12,10 @@ from quorumquake.checkers.library.call_rules import AnyCall
 from quorumquake.checkers.library.mistakes import NotedMistake
 from quorumquake.checkers.library.review import Review, judge_again
 from quorumquake.harness.core.mistakes import Mistake, harm_of
-from quorumquake.harness.system.go_program import CLIENT
+from quorumquake.harness.system.go_program import GO_SOURCES
 
 # Go's tests keep this file equal to what the audit records.
-OF_GO = [json.loads(line) for line in (CLIENT.sources / "audit/testdata/accusations.jsonl").read_bytes().splitlines()]
+OF_GO = [json.loads(line) for line in (GO_SOURCES / "audit/testdata/accusations.jsonl").read_bytes().splitlines()]
 BREACHES = [Mistake("protocol-breach", kind, "text", harm_of(kind), facts=it) for kind, it in OF_GO if "rule" in it]
 (LOCK,) = (facts for kind, facts in OF_GO if kind == "expired-lock")
 OWN_TS, LATER_TS = 10_000 << 18, (10_000 << 18) + 5  # as in Go's tests

@@ -13,7 +13,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import OK, Op
 from quorumquake.harness.core.selects import KIND_WORDS, Part, Query
 from quorumquake.harness.history.history import History
-from quorumquake.harness.system.go_program import CLIENT
+from quorumquake.harness.system.go_program import GO_SOURCES
 from quorumquake.workloads.parts.table_client import RowCodec
 from quorumquake.workloads.table import Table
 
@@ -24,7 +24,7 @@ def lines_of(path):
     return [json.loads(line) for line in gzip.decompress(path.read_bytes()).splitlines()]
 
 
-DECODED = lines_of(CLIENT.sources / "table/testdata/parts.jsonl.gz")
+DECODED = lines_of(GO_SOURCES / "table/testdata/parts.jsonl.gz")
 NAMES = {part["store"]: f"store-{part['store'][-7]}" for each in DECODED for part in each["parts"]}
 
 

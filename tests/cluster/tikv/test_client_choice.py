@@ -25,7 +25,7 @@ def machine(tmp_path, monkeypatch):
     """Say what there is: the program of client-go, a Go, tikv-client."""
 
     def has(*, program=False, go="", tikv=""):
-        monkeypatch.setattr(build, "built_program", lambda _: tmp_path / "program")
+        monkeypatch.setattr(build, "built_program", lambda: tmp_path / "program")
         if program:
             (tmp_path / "program").touch()
         monkeypatch.setattr(go_program, "_go_commands", lambda: ["go"] if go else [])

@@ -1,4 +1,4 @@
-"""The Go programs are built once, kept, and their absence is one clear sentence."""
+"""The Go program is built once and kept, and its absence is one clear sentence."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def test_the_program_is_built_once_and_kept(only_go, monkeypatch):
     monkeypatch.setattr(go_program, "_go_commands", list)  # no Go is needed any more
     assert build.build_program(said.append) == program
     assert len(said) == 1
-    assert log.read_text() == "build\n" * len(go_program.PROGRAMS)
+    assert log.read_text() == "build\n"
 
 
 @pytest.mark.long
@@ -72,42 +72,31 @@ def test_several_processes_build_it_only_once(only_go):
     processes = [subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True) for _ in range(3)]
     paths = {process.communicate()[0] for process in processes}
     assert [process.returncode for process in processes] == [0, 0, 0]
-    assert paths == {f"{build.built_program(go_program.CLIENT)}\n"}
-    assert log.read_text() == "build\n" * len(go_program.PROGRAMS)
+    assert paths == {f"{build.built_program()}\n"}
+    assert log.read_text() == "build\n"
 
 
-@pytest.mark.parametrize("program", go_program.PROGRAMS, ids=lambda program: program.name)
-def test_a_change_of_the_sources_needs_another_program(program, tmp_path):
-    copy = program._replace(sources=shutil.copytree(program.sources, tmp_path / "program"))
-    assert build.built_program(copy) == build.built_program(program)
+def test_a_change_of_the_sources_needs_another_program(tmp_path, monkeypatch):
+    original = build.built_program()
+    monkeypatch.setattr(go_program, "GO_SOURCES", shutil.copytree(go_program.GO_SOURCES, tmp_path / "program"))
+    build.built_program.cache_clear()
+    assert build.built_program() == original
     (tmp_path / "program" / "main.go").write_text("package main\n")
     build.built_program.cache_clear()
-    assert build.built_program(copy) != build.built_program(program)
+    assert build.built_program() != original
 
 
-def test_a_missing_reader_is_built_alone(only_go):
-    log = only_go("1.99.0")
-    build.build_program()
-    build.built_program(go_program.READER).unlink()
-    said = []
-    build.build_program(said.append)
-    assert build.is_built()
-    assert (log.read_text(), said) == ("build\n" * 3, [])
-
-
-def test_the_programs_of_a_wheel_are_found_first_if_they_fit_the_sources(tmp_path, monkeypatch):
-    cached = [build.built_program(each) for each in go_program.PROGRAMS]
+def test_the_program_of_a_wheel_is_found_first_if_it_fits_the_sources(tmp_path, monkeypatch):
+    cached = build.built_program()
     packaged = tmp_path / "built"
     packaged.mkdir()
     monkeypatch.setattr(go_program, "PACKAGED", packaged)
     (packaged / "0123456789abcdef").touch()  # of other sources
     build.built_program.cache_clear()
-    assert [build.built_program(each) for each in go_program.PROGRAMS] == cached
-    for each in cached:
-        (packaged / each.name).touch()
+    assert build.built_program() == cached
+    (packaged / cached.name).touch()
     build.built_program.cache_clear()
-    assert build.build_program() == packaged / cached[0].name
-    assert build.built_program(go_program.READER) == packaged / cached[1].name
+    assert build.build_program() == packaged / cached.name
 
 
 def test_an_old_go_is_refused_with_a_remedy(only_go):
@@ -135,7 +124,7 @@ def test_without_access_to_modules_the_reason_is_clear(tmp_path, monkeypatch):
     with pytest.raises(EnvironmentFailure, match="modules cannot be downloaded") as raised:
         build.build_program()
     assert "\n" not in str(raised.value)
-    assert not build.built_program(go_program.CLIENT).exists()
+    assert not build.built_program().exists()
 
 
 class FailingProxy(http.server.BaseHTTPRequestHandler):
@@ -191,5 +180,4 @@ def test_doctor_misses_the_modules_without_asking_the_proxy(asked_modules):
 def test_the_pages_name_the_go_that_the_driver_needs(page):
     text = " ".join((Path(__file__).parents[3] / page).read_text().split())
     named = re.findall(r"Go (\d[\d.]*) or newer", text)
-    assert named[:1] == [build.needed_go()]
-    assert set(named) <= {each.oldest_go for each in go_program.PROGRAMS}
+    assert set(named) == {build.needed_go()}

@@ -106,7 +106,7 @@ def tiny_go(folder: Path, monkeypatch):
         "access/origin.go": f'package access\nimport kv "{GO_MODULE}"\nfunc init() {{ kv.SetDefaultRequestOrigin() }}',
         "main.go": f'package main\nimport (kv "{GO_MODULE}"; _ "driver/access")\nfunc main() {{ print(kv.ANSWER) }}',
     }
-    monkeypatch.setattr(go_build, "CLIENT", go_build.CLIENT._replace(sources=write_files(folder / "driver", driver)))
+    monkeypatch.setattr(go_build, "GO_SOURCES", write_files(folder / "driver", driver))
     library = {
         "go.mod": f"module {GO_MODULE}\ngo 1.22\nrequire a.invalid/pb v1.0.0\nreplace a.invalid/pb => ./pb\n",
         "kv.go": 'package kv\nimport "a.invalid/pb"\nconst ANSWER = pb.ANSWER',

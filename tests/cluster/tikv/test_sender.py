@@ -10,7 +10,7 @@ import pytest
 from quorumquake.cluster.tikv.clients.client_go import sender
 from quorumquake.cluster.tikv.clients.client_go.sender import Abandoned, Sender, standalone_source
 from quorumquake.harness.core.requests import HIGHEST, Ask, Sent
-from quorumquake.harness.system.go_program import CLIENT
+from quorumquake.harness.system.go_program import GO_SOURCES
 from tests.support.needs import GO_ENVIRONMENT, need_go
 
 SCRIPT = """
@@ -121,7 +121,7 @@ def test_a_finding_passes_gofmt_and_go_vet(tmp_path, wrong):
         return done.stdout
 
     for name in ("go.mod", "go.sum"):
-        shutil.copy(CLIENT.sources / name, tmp_path)
+        shutil.copy(GO_SOURCES / name, tmp_path)
     (tmp_path / "main.go").write_text(standalone_source(SENT, wrong, "A read fails.", other=OTHER))
     assert go("fmt", "main.go") == ""
     assert go("vet", "main.go") == ""

@@ -8,9 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.cli import guarded, invoke
-from quorumquake.harness.history import native
 from tests.harness.check.test_vocabulary import FORMATS, call, events, in_turn, read, write
-from tests.support.needs import need_go
 
 FOLDER = Path(__file__).parents[2] / "corpus" / "verdicts"
 CASES = list(csv.DictReader((FOLDER / "expected.tsv").read_text().splitlines(), delimiter="\t"))
@@ -23,14 +21,6 @@ def exit_code(file: Path, options: str) -> int:
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case["file"])
 def test_the_exit_code_is_right(case):
     assert str(exit_code(FOLDER / case["file"], case["options"])) in case["expected"].split("|"), case["why"]
-
-
-@pytest.mark.long
-def test_the_exit_codes_are_the_same_with_the_go_program(monkeypatch):
-    need_go()
-    monkeypatch.setattr(native, "_WORTHWHILE", 0)
-    for case in CASES:
-        test_the_exit_code_is_right(case)
 
 
 # The same cases at the end of a long file.
@@ -83,13 +73,9 @@ def as_rows(name: str, calls: list[dict], fields) -> list[dict]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_native", [False, True])
 @pytest.mark.parametrize("case", SPELLINGS, ids=lambda case: case["file"])
-def test_the_exit_code_is_the_same_at_the_end_of_a_long_file(case, is_native, tmp_path, monkeypatch):
-    if is_native:
-        need_go()
-        monkeypatch.setattr(native, "_WORTHWHILE", 0)
-    for module in ("importers.json_file", "importers.jepsen", "native"):
+def test_the_exit_code_is_the_same_at_the_end_of_a_long_file(case, tmp_path, monkeypatch):
+    for module in ("importers.json_file", "importers.jepsen"):
         monkeypatch.setattr(f"quorumquake.harness.history.{module}._BLOCK", 20_000)
     (file := tmp_path / case["file"]).write_text(behind_plain_lines(case["file"], ROUNDS))
     assert exit_code(file, case["options"]) == exit_code(FOLDER / case["file"], case["options"])

@@ -15,11 +15,9 @@ import pytest
 from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.config.option_types import COLUMNS
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.history import native
 from quorumquake.harness.history.convert import convert
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.source import Source
-from tests.support.needs import need_go
 from tests.support.properties import examples
 
 RUNS = Path(__file__).parents[2] / "compat" / "runs"
@@ -325,14 +323,10 @@ def test_an_oddity_means_the_same_in_a_table(name):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_native", [False, True])
 @pytest.mark.parametrize("form", ["json", "edn"])
-def test_an_oddity_is_noticed_behind_many_plain_entries(form, is_native, monkeypatch):
-    if is_native:
-        need_go()
-        monkeypatch.setattr(native, "_WORTHWHILE", 0)
+def test_an_oddity_is_noticed_behind_many_plain_entries(form, monkeypatch):
     monkeypatch.setattr("quorumquake.checkers.kind_detection.SAMPLE", 4)
-    for module in ("importers.json_file", "importers.jepsen", "native"):
+    for module in ("importers.json_file", "importers.jepsen"):
         monkeypatch.setattr(f"quorumquake.harness.history.{module}._BLOCK", 500)
     for calls, columns, expected in (ANYWHERE | WITH_INVOCATIONS).values():
         before = [] if "key" in calls[0] else [write(7), read(7)] * 3 + [write(None)]

@@ -21,9 +21,9 @@ from quorumquake.harness.history.store_message import (
     Region,
     Write,
 )
-from quorumquake.harness.system.go_program import CLIENT
+from quorumquake.harness.system.go_program import GO_SOURCES
 
-FOLDER = RunFolder(CLIENT.sources / "transcript" / "testdata")
+FOLDER = RunFolder(GO_SOURCES / "transcript" / "testdata")
 REGION = Region(9, 3, 4, b"a", b"z", ((1, VOTER), (2, DEMOTING)))
 PRIMARY = b"p\0\0\0\0\0\0\0\xf8"
 

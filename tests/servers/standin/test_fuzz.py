@@ -15,7 +15,7 @@ from quorumquake.harness.campaigns.fuzz import triage
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.steps import INITIAL, Trace
-from quorumquake.harness.system.go_program import CLIENT, GoProgram
+from quorumquake.harness.system.go_program import GO_SOURCES
 from tests.support.forked import quorumquake
 from tests.support.programs import program_of
 
@@ -100,9 +100,9 @@ def test_a_finding_comes_with_a_known_entry_and_a_go_program(standin, tmp_path, 
     assert invoke([*again, "--known", "known.toml"]) == ExitCode.VALID
 
     module = tmp_path / "module"
-    shutil.copytree(CLIENT.sources, module, ignore=lambda at, names: [] if "gosigar" in at else _code(names))
+    shutil.copytree(GO_SOURCES, module, ignore=lambda at, names: [] if "gosigar" in at else _code(names))
     shutil.copy(found / "main.go", module)
-    compile_program(find_go(), GoProgram("finding", module), module / "finding")
+    compile_program(find_go(), module, module / "finding")
     command = [module / "finding", standin.url.removeprefix("pd://")]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 1, done.stdout + done.stderr

@@ -1,6 +1,6 @@
-"""Builds the Go programs at the first use of client-go, unless the installed wheel has them.
+"""Builds the Go program at the first use of client-go, unless the installed wheel has it.
 
-``hatch_build.py`` builds those for wheels with this module, so it imports only the standard library, and modules that
+``hatch_build.py`` builds it for wheels with this module, so it imports only the standard library, and modules that
 do the same.
 """
 
@@ -17,11 +17,11 @@ from quorumquake.cluster.tikv.clients.build_cache import Say, build_failure, bui
 from quorumquake.cluster.tikv.clients.checkout import GO_MODULE, Checkout
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.go_program import (
-    CLIENT,
-    PROGRAMS,
-    GoProgram,
+    GO_SOURCES,
+    PROGRAM_NAME,
     built_program,
     installed_gos,
+    required_version,
     run_build,
     run_go,
 )
@@ -32,7 +32,7 @@ _NO_DOWNLOAD: Final = {"GOPROXY": "off", "GONOPROXY": "none"}
 
 
 def build_program(say: Say = lambda _: None) -> Path:
-    """Return the path of client-go, after building the programs if necessary. Several processes build them only once.
+    """Return the path of client-go, after building it if necessary. Several processes build it only once.
 
     Args:
         say: receives a sentence before a step that takes long.
@@ -40,16 +40,17 @@ def build_program(say: Say = lambda _: None) -> Path:
     Raises:
         EnvironmentFailure: there is no Go, or its modules cannot be downloaded.
     """
-    program = built_program(CLIENT)
+    program = built_program()
     if is_built():
         return program
     go = find_go()
-    with build_lock(program.with_suffix(".lock"), CLIENT.name, say):
+    with build_lock(program.with_suffix(".lock"), PROGRAM_NAME, say):
         if not program.exists():
             say("building client-go, which takes a minute or two the first time")
-        for each in PROGRAMS:
-            if not built_program(each).exists():
-                _build(go, each)
+            with tempfile.TemporaryDirectory(dir=program.parent) as folder:
+                target = Path(folder) / PROGRAM_NAME
+                compile_program(go, GO_SOURCES, target)
+                target.replace(program)
     return program
 
 
@@ -61,12 +62,12 @@ def build_against(checkout: Checkout, say: Say = lambda _: None) -> Path:
     """
     go = find_go()
     workspace = workspace_of(checkout)
-    copy, binary = GoProgram(CLIENT.name, workspace / "program"), workspace / CLIENT.name
-    with build_lock(workspace / "lock", CLIENT.name, say):
+    copy, binary = workspace / "program", workspace / PROGRAM_NAME
+    with build_lock(workspace / "lock", PROGRAM_NAME, say):
         say(f"building the driver against {checkout.name} at {checkout.revision}")
-        _copy_program(copy.sources, checkout)
-        module = json.loads(_edit_module(go, checkout, copy.sources, "-json", str(checkout.folder / "go.mod")))
-        _edit_module(go, checkout, copy.sources, *_module_edits(checkout, module))
+        _copy_program(copy, checkout)
+        module = json.loads(_edit_module(go, checkout, copy, "-json", str(checkout.folder / "go.mod")))
+        _edit_module(go, checkout, copy, *_module_edits(checkout, module))
         done = run_build(go, copy, binary, {"GOFLAGS": "-mod=mod"})
         if done.returncode:
             raise build_failure(str(checkout.folder), re.sub(r"go: downloading .*\n", "", done.stderr))
@@ -76,7 +77,7 @@ def build_against(checkout: Checkout, say: Say = lambda _: None) -> Path:
 def _copy_program(folder: Path, checkout: Checkout) -> None:
     """Copy the source that suits a checkout into a folder, and add the checksums of the checkout's modules."""
     shutil.rmtree(folder, ignore_errors=True)
-    shutil.copytree(CLIENT.sources, folder, copy_function=shutil.copyfile)
+    shutil.copytree(GO_SOURCES, folder, copy_function=shutil.copyfile)
     if not any(b"func SetDefaultRequestOrigin(" in file.read_bytes() for file in checkout.folder.glob("tikvrpc/*.go")):
         (folder / "access" / "origin.go").unlink()
     if (checksums := checkout.folder / "go.sum").exists():
@@ -106,23 +107,23 @@ def _module_edits(checkout: Checkout, module: dict[str, Any]) -> list[str]:
 
 
 def is_built() -> bool:
-    """Whether all Go programs are built, in the wheel or in the user's cache."""
-    return all(built_program(each).exists() for each in PROGRAMS)
+    """Whether the Go program is built, in the wheel or in the user's cache."""
+    return built_program().exists()
 
 
 def is_available() -> bool:
-    """Whether the Go programs are built already, or an installed Go can build them."""
-    return is_built() or any(go.can_build(CLIENT) for go in installed_gos())
+    """Whether the Go program is built already, or an installed Go can build it."""
+    return is_built() or any(go.can_build() for go in installed_gos())
 
 
 def client_version() -> str:
     """The version of client-go that the program uses."""
-    return CLIENT.requires(r"github\.com/tikv/client-go/v2 v(\S+)")
+    return required_version(GO_MODULE).removeprefix("v")
 
 
 def needed_go() -> str:
     """The oldest version of Go that can build the program."""
-    return CLIENT.oldest_go
+    return required_version("go")
 
 
 def find_go() -> str:
@@ -133,7 +134,7 @@ def find_go() -> str:
     """
     found = []
     for go in installed_gos():
-        if go.can_build(CLIENT):
+        if go.can_build():
             return go.command
         found.append(f"{go.command} is {go.version or 'broken'}")
     reason = f" ({', '.join(found)})" if found else ""
@@ -143,7 +144,7 @@ def find_go() -> str:
 
 def lacks_modules(go: str) -> bool:
     """Whether a build of client-go would have to download modules. This uses no network."""
-    return bool(_wanted_module(run_go([go, "list", "-deps", "."], _NO_DOWNLOAD, cwd=CLIENT.sources).stderr))
+    return bool(_wanted_module(run_go([go, "list", "-deps", "."], _NO_DOWNLOAD, cwd=GO_SOURCES).stderr))
 
 
 def _wanted_module(errors: str) -> str:
@@ -152,26 +153,17 @@ def _wanted_module(errors: str) -> str:
     return f"{match[1]}@{match[2]}" if match else ""
 
 
-def _build(go: str, program: GoProgram) -> None:
-    path = built_program(program)
-    path.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=path.parent) as folder:
-        target = Path(folder) / program.name
-        compile_program(go, program, target)
-        target.replace(path)
-
-
-def compile_program(go: str, program: GoProgram, target: Path, **platform_: str) -> None:
-    """Compile a program, for another platform if ``GOOS`` and ``GOARCH`` say so. Raises EnvironmentFailure."""
-    done = run_build(go, program, target, platform_ | _NO_DOWNLOAD)
+def compile_program(go: str, sources: Path, target: Path, **platform_: str) -> None:
+    """Compile a module, for another platform if ``GOOS`` and ``GOARCH`` say so. Raises EnvironmentFailure."""
+    done = run_build(go, sources, target, platform_ | _NO_DOWNLOAD)
     if done.returncode:
         # One module goes first: behind a firewall that drops packets, a build waits for the timeout of each module.
         if module := _wanted_module(done.stderr):
-            done = run_go([go, "mod", "download", module], {}, cwd=program.sources)
+            done = run_go([go, "mod", "download", module], {}, cwd=sources)
             # A mirror that answers with 404 may lack only a file which the build does not need.
             if done.returncode and _OFFLINE.search(done.stderr) and not re.search(r": 4\d\d ", done.stderr):
                 raise EnvironmentFailure(_explain(done.stderr))
-        done = run_build(go, program, target, platform_)
+        done = run_build(go, sources, target, platform_)
     if done.returncode:
         raise EnvironmentFailure(_explain(done.stderr))
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 import textwrap
 from collections.abc import Mapping, Sequence
 from operator import itemgetter
@@ -16,7 +15,7 @@ import msgspec
 from quorumquake.cluster.tikv.clients.client_go.line_process import Exited, LineProcess, NoReply, start_process
 from quorumquake.cluster.tikv.clients.client_go.package_source import package_source
 from quorumquake.harness.core.requests import FIRST, Ask, Message, Sent
-from quorumquake.harness.system.go_program import CLIENT
+from quorumquake.harness.system.go_program import required_version
 
 ANSWER_S: Final = 60.0  # the Go process waits for up to 30 s for a region
 _MODULES: Final = ("github.com/pingcap/kvproto", "google.golang.org/grpc")
@@ -113,7 +112,7 @@ def _head_comment(about: str) -> str:
         "region, and may change settings and the safe point: use an idle cluster for tests. It exits with 1 if the "
         "finding shows again, with 0 if not, and with 3 if a request fails, such as after a crash."
     )
-    modules = " ".join(name + "@" + CLIENT.requires(re.escape(name) + r" (v\S+)") for name in _MODULES)
+    modules = " ".join(f"{name}@{required_version(name)}" for name in _MODULES)
     return (
         f"{textwrap.indent(textwrap.fill(text.strip(), 116), '// ')}\n//\n"
         f"//\tgo mod init finding\n//\tgo get {modules}\n//\tgo mod tidy && go build && ./finding PD_HOST:2379\n"

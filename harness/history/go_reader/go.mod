@@ -1,3 +1,0 @@
-module quorumquake.invalid/reader
-
-go 1.22
