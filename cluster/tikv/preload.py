@@ -1,6 +1,6 @@
 """Fills a new cluster with regions and data that get no requests, from ``PRELOAD_START`` to the last key.
 
-The Go program makes up the data and lists these regions; see ``program/backups/preload.go``.
+The Go program makes up the data and lists these regions; see ``cluster/go/backups/preload.go``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Starts and controls the relay between the stores. Its source is in ``clients/client_go/program/relay``.
+"""Starts and controls the relay between the stores. Its source is in ``cluster/go/relay``.
 
 The relay is one child process of the harness. It gets all its sockets from here, made inside the networks of the
 stores. A store finds it by gRPC's environment variables for a proxy. No packet is redirected, so the probes of

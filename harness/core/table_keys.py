@@ -1,4 +1,4 @@
-"""The keys of the workload ``table``, in TiDB's encoding. ``program/table/query.go`` makes the same ones.
+"""The keys of the workload ``table``, in TiDB's encoding. ``cluster/go/table/query.go`` makes the same ones.
 
 A row's key has its account. An entry of the index has the balance and the account.
 """

@@ -1,4 +1,4 @@
-"""One request to a store, as ``program/trace/fields.go`` of client-go writes it into the request trace."""
+"""One request to a store, as ``cluster/go/trace/fields.go`` of client-go writes it into the request trace."""
 
 from __future__ import annotations
 

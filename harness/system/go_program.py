@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 PROGRAM_NAME: Final = "client-go"
-GO_SOURCES: Final = Path(__file__).parents[2] / "cluster" / "tikv" / "clients" / "client_go" / "program"
+GO_SOURCES: Final = Path(__file__).parents[2] / "cluster" / "go"
 PACKAGED: Final = Path(__file__).parent / "built"  # a folder that only the wheels for a platform have
 _BUILD: Final = ("build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o")
 

@@ -118,7 +118,7 @@ def test_a_page_needs_no_other_page(finding):
 
 
 def test_the_commands_use_the_version_of_client_go_that_the_pages_name():
-    module = (ROOT / "cluster/tikv/clients/client_go/program/go.mod").read_text()
+    module = (ROOT / "cluster/go/go.mod").read_text()
     (pinned,) = re.findall(r"github.com/tikv/client-go/v2 (\S+)", module)
     open_bugs = [each for each in SEEN.values() if each.component == "client-go" and not each.fixed_in]
     assert [each.id for each in open_bugs if pinned not in each.seen] == [], "try these with the new version"

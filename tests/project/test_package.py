@@ -59,7 +59,7 @@ def test_the_wheel_has_the_shipped_findings(wheel):
 @pytest.mark.long
 def test_the_wheel_has_what_the_go_program_is_built_of(wheel):
     names = zipfile.ZipFile(wheel).namelist()
-    assert "quorumquake/cluster/tikv/clients/client_go/program/main.go" in names
+    assert "quorumquake/cluster/go/main.go" in names
     for source in GO_SOURCES.resolve().rglob("*.*"):
         assert f"quorumquake/{source.relative_to(ROOT)}" in names
 

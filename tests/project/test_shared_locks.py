@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-PROGRAM = "cluster/tikv/clients/client_go/program/"
+PROGRAM = "cluster/go/"
 
 
 def files_with(pattern, *globs):

@@ -1,4 +1,4 @@
-"""The Go process that coordinates backups, and its replies: see ``program/backups``. Stores appear by address."""
+"""The Go process that coordinates backups, and its replies: see ``cluster/go/backups``. Stores appear by address."""
 
 from __future__ import annotations
 

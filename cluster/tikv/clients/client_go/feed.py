@@ -1,4 +1,4 @@
-"""``Subscription`` of ``cluster.api.feed`` by client-go. ``program/feed`` is the other side."""
+"""``Subscription`` of ``cluster.api.feed`` by client-go. ``cluster/go/feed`` is the other side."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads the MVCC records of keys from each replica, by a Go process of its own: see ``program/records``."""
+"""Reads the MVCC records of keys from each replica, by a Go process of its own: see ``cluster/go/records``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Go process that sends the requests of probes, and its messages: see ``program/probe``."""
+"""The Go process that sends the requests of probes, and its messages: see ``cluster/go/probe``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What our Go program adds to the driver protocol for the harness's own work. ``program/protocol`` lists it."""
+"""What our Go program adds to the driver protocol for the harness's own work. ``cluster/go/protocol`` lists it."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The snapshots of client-go: they also read through the coprocessor, or from one replica at its safe timestamp.
 
-``program/table`` and ``program/reads/safe_ts.go`` are the other side.
+``cluster/go/table`` and ``cluster/go/reads/safe_ts.go`` are the other side.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Questions to the tap between a driver and the cluster. ``client_go/program/tap`` answers them."""
+"""Questions to the tap between a driver and the cluster. ``cluster/go/tap`` answers them."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 // Package protocol reads and writes the messages of docs/reference/driver-protocol.md, and our additions to them
-// (../../protocol.py).
+// (cluster/tikv/clients/client_go/protocol.py).
 package protocol
 
 import (

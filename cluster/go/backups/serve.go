@@ -2,7 +2,7 @@
 // Its ingests also preload a cluster, and a drill recovers from disasters with it.
 //
 // It reads one request in JSON from each line, carries them out at the same time, and writes each reply on a line.
-// ../../backups.py is the other end.
+// cluster/tikv/clients/client_go/backups.py is the other end.
 package backups
 
 import (
