@@ -22,7 +22,7 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.config.database_url import is_database

@@ -16,7 +16,7 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import CheckCase
 
 if TYPE_CHECKING:  # the check of a stored run needs no proxy
-    from quorumquake.cluster.proxy import Proxy
+    from quorumquake.cluster.connections.proxy import Proxy
 
 OTHER_SYSTEMS: Final = {
     "service": "quorumquake.harness.other_systems.service:HttpService",

@@ -9,7 +9,7 @@ from abc import abstractmethod
 from typing import Final, Protocol, cast
 
 from quorumquake.cluster.api import CUT_CONNECTIONS, CUT_OFF_CLIENTS, HURRY_COMMITS, Evidence
-from quorumquake.cluster.proxy import Direction, Proxy
+from quorumquake.cluster.connections.proxy import Direction, Proxy
 from quorumquake.harness.core.op import COMMIT_DEADLINE_US, Op, transactions_in
 from quorumquake.nemesis.effects import Unreachable
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault

@@ -130,7 +130,7 @@ def checkers_pass(results):
 @pytest.fixture
 def assumed_engine(monkeypatch):
     """Let a test plan runs in Docker, on a machine without an engine too."""
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     with without_engine(lambda _: None):
         yield
 

@@ -12,7 +12,7 @@ from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.service.gateway import find_forged, find_overload
 from quorumquake.checkers.service.money import find_wrong_balances
 from quorumquake.checkers.service.outcomes import OUTCOME, outcome_of
-from quorumquake.cluster.service import SERVICE
+from quorumquake.cluster.http.service import SERVICE
 from quorumquake.harness.config.public_mapping import secrets_in
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import clients, deferred, fill, phases, repeat, time_limit, until_ok

@@ -1,4 +1,4 @@
-"""Judges reads of old snapshots on a cluster where other programs may collect garbage; see ``cluster.old_reads``.
+"""Judges reads of old snapshots on a cluster where other programs may collect garbage; see ``cluster.api.old_reads``.
 
 A read below the safe point has failed, so no checker uses it. If PD did not reveal the safe point, the read may be
 right or wrong. The history is then judged with and without such reads, and only what both verdicts agree on is known.

@@ -77,7 +77,7 @@ QUEUED_DELAY: Final = "queued_delay"
 
 # The harness can kill its own clients, if they run in processes of their own.
 KILL_CLIENT: Final = "kill_client"
-# It can disturb their connections, if these lead through ``cluster.proxy``.
+# It can disturb their connections, if these lead through ``cluster.connections.proxy``.
 CUT_CONNECTIONS: Final = "cut_connections"
 # With client-go, it can give commits a deadline, disturb single requests, and cut the clients off from nodes. Other
 # clusters do not list these.
@@ -125,7 +125,7 @@ def ignore_step(what: str) -> None:
 
 
 class Cluster(Protocol):
-    """A cluster, together with the clock by which it runs. ``cluster.facilities`` has what is optional."""
+    """A cluster, together with the clock by which it runs. ``cluster.api.facilities`` has what is optional."""
 
     @property
     def name(self) -> str:

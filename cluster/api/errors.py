@@ -82,7 +82,7 @@ class TooOld(Aborted):
 
 
 class BelowSafePoint(TooOld):
-    """Garbage collection has passed the timestamp of a read, so its result may be wrong; see ``cluster.old_reads``."""
+    """Garbage collection has passed the timestamp of a read, so its result may be wrong; see ``old_reads``."""
 
     word = BELOW_SAFE_POINT
 

@@ -13,9 +13,9 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
 from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.connections.tunnels import knock
 from quorumquake.cluster.hosts.exits import Events, ExitFinder, OrderedStops
 from quorumquake.cluster.hosts.host import Host, Order, ServerProfile, ServerState, Status
-from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import KILLED, START_S, ServerExit

@@ -23,8 +23,8 @@ from urllib.parse import unquote
 import httpx
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.proxy import Proxy
-from quorumquake.cluster.service import BROKEN, REFUSED, NoAnswer, Request, Response
+from quorumquake.cluster.connections.proxy import Proxy
+from quorumquake.cluster.http.service import BROKEN, REFUSED, NoAnswer, Request, Response
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.machine import MACHINE, ServiceMachine, simulated_machines
@@ -46,7 +46,7 @@ _CLIENT: Final = httpx.AsyncClient(base_url="http://service", transport=httpx.As
 
 
 class SimService:
-    """Runs an ASGI application inside the simulation. Implements ``cluster.service.Service``.
+    """Runs an ASGI application inside the simulation. Implements ``cluster.http.service.Service``.
 
     Args:
         path: ``MODULE:APP``.

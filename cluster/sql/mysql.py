@@ -11,7 +11,7 @@ from collections.abc import Awaitable
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from quorumquake.cluster.proxy import Address
+from quorumquake.cluster.connections.proxy import Address
 from quorumquake.cluster.sql.connection import Rows, SqlConnection, SqlError, load_driver, words_of
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl, password_of

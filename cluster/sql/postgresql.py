@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Sequence
 from typing import Any, Final, TypeVar
 from urllib.parse import quote, urlencode
 
-from quorumquake.cluster.proxy import Address
+from quorumquake.cluster.connections.proxy import Address
 from quorumquake.cluster.sql.connection import Rows, SqlConnection, SqlError, load_driver, words_of
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.harness.config.database_url import POSTGRESQL, DatabaseUrl, password_of

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 import httpx
 
-from quorumquake.cluster.hosts.tunnels import RoutedTransport
+from quorumquake.cluster.connections.tunnels import RoutedTransport
 from quorumquake.harness.core.errors import UsageError
 
 if TYPE_CHECKING:

@@ -15,8 +15,8 @@ from typing import Final
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.api.raw import is_raw
+from quorumquake.cluster.connections.tunnels import proxy_variables
 from quorumquake.cluster.hosts.inventory.file import HostsFile
-from quorumquake.cluster.hosts.tunnels import proxy_variables
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi

@@ -1,4 +1,4 @@
-"""The links from the harness's clients to the nodes of a cluster, which lead through ``cluster.proxy``.
+"""The links from the harness's clients to the nodes of a cluster, which lead through ``cluster.connections.proxy``.
 
 Only the clients use the proxy. So the harness still reaches a node that they have lost, and a fault ends with it.
 """
@@ -17,8 +17,8 @@ from quorumquake.cluster.api import (
     Capability,
     Evidence,
 )
+from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.hosts.host import Host
-from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.harness.config.library_facts import Library, LibraryFacts
 from quorumquake.harness.core.errors import EnvironmentFailure

@@ -14,8 +14,8 @@ import httpx
 
 from quorumquake.cluster.api import SET_FAILPOINTS, Capability, Evidence
 from quorumquake.cluster.api.faults import Failpoint
+from quorumquake.cluster.connections.tunnels import knock
 from quorumquake.cluster.hosts.servers import Servers
-from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.cluster.tikv.access import PLAIN
 from quorumquake.cluster.tikv.layout import KV_STATUS_PORT
 from quorumquake.harness.core.errors import EnvironmentFailure

@@ -70,7 +70,7 @@ class _Store(NamedTuple):
 
 
 class StoreHoldings:
-    """Implements ``cluster.facilities.Holdings``.
+    """Implements ``cluster.api.facilities.Holdings``.
 
     Args:
         api: a client of PD.

@@ -14,7 +14,7 @@ from typing import Any, BinaryIO, Final
 import msgspec
 
 from quorumquake.cluster.api import OnStep
-from quorumquake.cluster.hosts.tunnels import go_environment
+from quorumquake.cluster.connections.tunnels import go_environment
 from quorumquake.cluster.tikv.access import PRELOAD_START
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls

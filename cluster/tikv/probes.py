@@ -11,7 +11,7 @@ from typing import Any, BinaryIO, Final, NamedTuple
 import httpx
 
 from quorumquake.cluster.api.probes import Answer, MetLock, Route, SafeTs
-from quorumquake.cluster.hosts.tunnels import go_environment
+from quorumquake.cluster.connections.tunnels import go_environment
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.probe import (

@@ -9,8 +9,8 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final
 
+from quorumquake.cluster.connections.tunnels import knock
 from quorumquake.cluster.hosts.host import Order, ServerProfile
-from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, until_pd
 from quorumquake.harness.core.errors import EnvironmentFailure, RegionsNotReady

@@ -6,7 +6,7 @@ import math
 from collections.abc import Mapping, Sequence
 
 from quorumquake.cluster.hosts.docker.capacity import Capacity, measure_capacity
-from quorumquake.cluster.tikv_in_docker import engine_answers
+from quorumquake.cluster.tikv_in_docker.cluster import engine_answers
 from quorumquake.harness.campaigns.job_plan import Demand, JobPlan, plan_jobs
 from quorumquake.harness.campaigns.workers import SlotWorker, Worker
 from quorumquake.harness.config.option_table import DOCKER

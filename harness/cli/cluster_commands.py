@@ -8,7 +8,6 @@ import re
 from pathlib import Path
 from typing import Any
 
-from quorumquake.cluster.found_docker import is_orphaned, layout_of
 from quorumquake.cluster.hosts.docker.debug_images import remove_unused_images
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.local_images import remove_local_images
@@ -16,8 +15,9 @@ from quorumquake.cluster.hosts.docker.locality import shares_machine
 from quorumquake.cluster.hosts.docker.objects import FoundCluster, clusters_with_disks, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_abandoned_folders
 from quorumquake.cluster.hosts.docker.remote import require_unlocked
-from quorumquake.cluster.restored_docker import RestoredCluster
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
+from quorumquake.cluster.tikv_in_docker.existing import is_orphaned, layout_of
+from quorumquake.cluster.tikv_in_docker.restore import RestoredCluster
 from quorumquake.harness.campaigns.tally import PROGRAMS, Tally, kind_of_search, read_tally, search_folder_at
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config.cluster_choice import KEPT, parse_cluster

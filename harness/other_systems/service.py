@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.proxy import Proxy
-from quorumquake.cluster.service import SERVICE, RemoteService, ServiceCluster
+from quorumquake.cluster.connections.proxy import Proxy
+from quorumquake.cluster.http.service import SERVICE, RemoteService, ServiceCluster
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.config.option_types import ASGI
 from quorumquake.harness.config.options import RunOptions

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.sql.claims import READ_UNCOMMITTED, REPEATABLE_READ, WITH_LOCKS, level_claim, with_lag
 from quorumquake.cluster.sql.cluster import SqlCluster, identify
 from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session

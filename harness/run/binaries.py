@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.cluster.built_docker import make_images, name_images
+from quorumquake.cluster.tikv_in_docker.images import make_images, name_images
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.command_options import BINARIES
 from quorumquake.harness.config.image_names import is_binary

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorumquake.cluster.api import READ_REPLICAS, READ_TABLES, READ_WEAKLY, RELAY_RAFT, Capability, Cluster, Node
+from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
-from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.hosts.inventory.file import read_hosts
-from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.access import Access
@@ -112,7 +112,7 @@ def _with_hosts(options: RunOptions, cluster: Cluster) -> Cluster:
         raise UsageError("this run had a hosts file, which a run folder cannot name: give --hosts again")
     if not isinstance(cluster, ExternalCluster):
         raise UsageError(f"--hosts needs {RUNNING}")
-    from quorumquake.cluster.with_hosts import ClusterWithHosts  # noqa: PLC0415 (only needed here)
+    from quorumquake.cluster.tikv_on_hosts.cluster import ClusterWithHosts  # noqa: PLC0415 (only needed here)
 
     return ClusterWithHosts(cluster, read_hosts(Path(options.hosts)), Path(options.hosts))
 
@@ -149,9 +149,9 @@ def without_engine(say: Callable[[str], None]) -> contextlib.AbstractContextMana
 
 
 def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) -> Cluster:
-    from quorumquake.cluster.assumed_docker import ASSUMED, AssumedDockerCluster  # noqa: PLC0415 (slow)
     from quorumquake.cluster.linux.loop_disk import why_no_disks  # noqa: PLC0415 (only needed here)
-    from quorumquake.cluster.tikv_in_docker import DockerCluster, engine_answers  # noqa: PLC0415 (slow)
+    from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster, engine_answers  # noqa: PLC0415 (slow)
+    from quorumquake.cluster.tikv_in_docker.dry_run import ASSUMED, AssumedDockerCluster  # noqa: PLC0415 (slow)
 
     def new(servers: DockerOptions) -> DockerCluster:
         servers = dataclasses.replace(servers, subnet=current_slot().own_subnet(servers.subnet))
@@ -223,7 +223,7 @@ def settings_of(options: RunOptions) -> list[str]:
 
 
 def _in_kubernetes(options: RunOptions, proxy: Proxy | None) -> Cluster:
-    from quorumquake.cluster.tikv_in_kubernetes import KubernetesCluster  # noqa: PLC0415 (only needed here)
+    from quorumquake.cluster.tikv_on_hosts.kubernetes import KubernetesCluster  # noqa: PLC0415 (only needed here)
 
     if not options.image:
         raise UsageError(

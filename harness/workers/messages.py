@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from quorumquake.cluster.facilities import StoreRecipe
+from quorumquake.cluster.api.facilities import StoreRecipe
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT, Driver
 from quorumquake.harness.config.options import RunSpec
@@ -31,7 +31,7 @@ class Job(msgspec.Struct, frozen=True):
         routes: ``SERVER=PROXY`` for each server that is reached through a proxy.
         recipe: how to open stores without a client library of TiKV; None: ``client`` opens them.
         access: the paths of the certificates, and the keyspace.
-        guards_old_reads: whether other programs may collect garbage; see ``cluster.old_reads``.
+        guards_old_reads: whether other programs may collect garbage; see ``cluster.api.old_reads``.
         wrappers: the features that wrap the stores, by ``harness.feature.names_of``.
         spec: the spec for these features, without a scenario's faults and operations; None without such features.
         driver: the driver to use instead of ``client``.

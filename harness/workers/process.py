@@ -23,9 +23,9 @@ import uvloop
 
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.api.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, SENDING_PROCESS
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
-from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.tikv.access_check import probe, read_one_key
 from quorumquake.cluster.tikv.clients.library import Openers, OpenStore, divided_openers, store_opener
 from quorumquake.cluster.tikv.pd_api import PdApi

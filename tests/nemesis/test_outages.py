@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.run import server_exits
 from quorumquake.checkers.run.coverage import Coverage, Shown
-from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import COLLECT
 from quorumquake.harness.core.planned import PlannedFault
@@ -26,7 +26,7 @@ DOCKER = {"cluster": "docker", "client": "client-go", "deep": True, "seed": 1}
 
 @pytest.fixture(autouse=True)
 def _no_engine(monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     with without_engine(lambda _: None):
         yield
 

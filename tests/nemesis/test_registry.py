@@ -18,10 +18,10 @@ from quorumquake.cluster.api import (
     REPLACE_NODES,
     Capability,
 )
-from quorumquake.cluster.assumed_docker import AssumedDockerCluster
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.cluster.tikv_in_docker.dry_run import AssumedDockerCluster
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams

@@ -13,7 +13,7 @@ import pytest
 from quorumquake.checkers import models
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.checkers.run.stats import Stats
-from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.sim import peer
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.tikv.external import ExternalCluster

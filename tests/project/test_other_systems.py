@@ -66,7 +66,7 @@ def test_the_check_of_a_foreign_file_imports_only_its_own_system(tmp_path):
     modules = modules_after(tmp_path, "check", str(ROOT / "tests/corpus/formats/write-skew.edn"), code=1)
     found = of_other_systems(modules)
     assert "quorumquake.harness.history.importers" in found
-    assert not found & {"quorumquake.cluster.sql", "quorumquake.cluster.service"}
+    assert not found & {"quorumquake.cluster.sql", "quorumquake.cluster.http.service"}
 
 
 @pytest.fixture

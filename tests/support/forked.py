@@ -24,7 +24,7 @@ _SERVER.set_forkserver_preload(
         "scipy.sparse.csgraph",
         "quorumquake.harness.cli.parser",
         "quorumquake.harness.cli.commands",
-        "quorumquake.cluster.tikv_in_docker",
+        "quorumquake.cluster.tikv_in_docker.cluster",
         "tests.support.compiled_templates",
     ]
 )

@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from quorumquake.cluster.service import NoAnswer, Response
+from quorumquake.cluster.http.service import NoAnswer, Response
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.virtual_time import VirtualLoop

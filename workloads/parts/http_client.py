@@ -9,7 +9,7 @@ from typing import Any, Final, Literal
 from msgspec.structs import replace
 
 from quorumquake.checkers.service.outcomes import DECLINED, DONE, PENDING
-from quorumquake.cluster.service import Connection, NoAnswer, Request, Response
+from quorumquake.cluster.http.service import Connection, NoAnswer, Request, Response
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import FAIL, INFO, OK, Op
 from quorumquake.harness.core.time import SECOND

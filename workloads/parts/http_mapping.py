@@ -17,7 +17,7 @@ import msgspec
 from jmespath.exceptions import JMESPathError
 
 from quorumquake.checkers.service.outcomes import ACCEPTED
-from quorumquake.cluster.service import Request, Response
+from quorumquake.cluster.http.service import Request, Response
 from quorumquake.harness.config.public_mapping import public_request
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.credentials import without_queries

@@ -13,7 +13,7 @@ import docker.constants
 import docker.errors
 import requests
 
-from quorumquake.cluster.hosts.tunnels import proxy_variables
+from quorumquake.cluster.connections.tunnels import proxy_variables
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.machine_load import own_containers
 from quorumquake.harness.system.slot import current_slot

@@ -17,6 +17,7 @@ import docker.errors
 import docker.types
 import msgspec
 
+from quorumquake.cluster.connections.tunnels import PROXY_VARIABLES
 from quorumquake.cluster.hosts.docker.engine import (
     CLUSTER,
     NETWORK_PART,
@@ -31,7 +32,6 @@ from quorumquake.cluster.hosts.docker.helper import HelpedNamespace
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, run_once, tar_archive
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
 from quorumquake.cluster.hosts.node_disk import NodeDisk
-from quorumquake.cluster.hosts.tunnels import PROXY_VARIABLES
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.cluster.linux.netns import NetworkNamespace, is_privileged
 from quorumquake.harness.core.errors import EnvironmentFailure

@@ -20,7 +20,7 @@ import docker.errors
 import msgspec
 
 from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Capability
-from quorumquake.cluster.hosts import tunnels
+from quorumquake.cluster.connections import tunnels
 from quorumquake.cluster.hosts.docker.agent_container import AgentContainer
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, Engine, remove_container
 from quorumquake.cluster.hosts.docker.events import find_events

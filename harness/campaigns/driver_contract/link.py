@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorumquake.cluster.hosts.tunnels import go_environment
+from quorumquake.cluster.connections.tunnels import go_environment
 from quorumquake.cluster.tikv.clients.driver.group import ProcessGroup, describe_exit
 from quorumquake.cluster.tikv.clients.driver.process import GRACE_MS
 from quorumquake.cluster.tikv.clients.driver.protocol import MAX_FRAME

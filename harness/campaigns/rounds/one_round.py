@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from quorumquake.cluster.counted_docker import counting
+from quorumquake.cluster.tikv_in_docker.coverage import counting
 from quorumquake.harness.campaigns.rounds.catalogue import sort_of
 from quorumquake.harness.campaigns.rounds.order import RoundOrder, failed_round, folder_in
 from quorumquake.harness.campaigns.rounds.states import recorded_states

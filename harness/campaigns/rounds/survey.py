@@ -8,14 +8,14 @@ from functools import partial
 
 import msgspec
 
-from quorumquake.cluster.counted_docker import find_changed_code
-from quorumquake.cluster.facilities import notes_of
+from quorumquake.cluster.api.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import ensure_images, has_image, run_once
 from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.cluster.tikv.releases import release_of
 from quorumquake.cluster.tikv.versions import version_of_tikv
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
+from quorumquake.cluster.tikv_in_docker.coverage import find_changed_code
 from quorumquake.harness.campaigns.fuzz.lockstep import servers_of
 from quorumquake.harness.campaigns.rounds.catalogue import SORTS, reserved_nemeses
 from quorumquake.harness.campaigns.rounds.choices import usual_nemeses

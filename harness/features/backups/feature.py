@@ -10,7 +10,7 @@ from quorumquake.checkers.backups.checker import BackupChecker
 from quorumquake.checkers.kinds import BANK
 from quorumquake.checkers.shipped.backup_bugs import backup_bug_notes
 from quorumquake.cluster.api.backups import FLUSH_MS, RESOLVE_MS
-from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.config.options import RunOptions, RunSpec

@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from quorumquake.checkers.drill.service import why_no_baseline
+from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.lookout import Lookout
-from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.drill_record import Baseline, Begin, Ended, Entry, Skipped, Started
 from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import EnvironmentFailure

@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from quorumquake.cluster.service import NoAnswer, Request
+from quorumquake.cluster.http.service import NoAnswer, Request
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.service import SimService
 from quorumquake.harness.core.errors import UsageError

@@ -10,7 +10,7 @@ import uvicorn
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.cluster.service import RemoteService, Request
+from quorumquake.cluster.http.service import RemoteService, Request
 from quorumquake.cluster.sim.service import Exchange
 from quorumquake.harness.core.time import RealClock
 from tests.support.properties import examples

@@ -14,7 +14,7 @@ from quorumquake.cluster.tikv import pd_operations, readiness
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.with_hosts import ClusterWithHosts
+from quorumquake.cluster.tikv_on_hosts.cluster import ClusterWithHosts
 from quorumquake.harness.core.stored_keys import encode_key
 
 ENDS, INSIDE = (b"b", b"y"), (b"d", b"g", b"k")

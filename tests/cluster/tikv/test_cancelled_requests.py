@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from quorumquake.cluster.service import RemoteService
+from quorumquake.cluster.http.service import RemoteService
 from quorumquake.cluster.tikv.access import Access
 
 

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.api import CUT_CONNECTIONS, Capability, CombinedFaults
-from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.tikv import client_links
 from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.external import ExternalCluster

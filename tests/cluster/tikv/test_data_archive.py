@@ -6,9 +6,9 @@ import tarfile
 
 import pytest
 
-from quorumquake.cluster import restored_docker
 from quorumquake.cluster.tikv import data_archive
 from quorumquake.cluster.tikv.data_archive import ArchiveWriter, data_stream, verify_archives
+from quorumquake.cluster.tikv_in_docker import restore as restored_docker
 from quorumquake.harness.cli.cluster_commands import restore
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.run_folder import RunFolder

@@ -4,9 +4,9 @@ import asyncio
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, call
 
-from quorumquake.cluster.assumed_docker import AssumedDockerCluster
 from quorumquake.cluster.tikv.outages import TikvOutages
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Preloaded
+from quorumquake.cluster.tikv_in_docker.dry_run import AssumedDockerCluster
 from quorumquake.harness.run.plan import make_spec
 
 

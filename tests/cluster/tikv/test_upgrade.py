@@ -8,7 +8,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.cluster import tikv_in_docker
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.servers import Server
@@ -17,6 +16,7 @@ from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.pd_api import MemberInfo, PdRegion, Preloaded, StoreInfo
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import ProgramVersion
+from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import ServerExit

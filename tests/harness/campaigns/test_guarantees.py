@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster import tikv_in_docker as docker_cluster
 from quorumquake.cluster.hosts.docker.objects import FoundCluster
 from quorumquake.cluster.linux.network import NodeNetworks
+from quorumquake.cluster.tikv_in_docker import cluster as docker_cluster
 from quorumquake.harness.campaigns import guarantees as command
 from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.harness.config.docker_options import DockerOptions

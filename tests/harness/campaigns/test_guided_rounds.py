@@ -134,7 +134,7 @@ def test_outages_leave_the_bank_its_share_and_a_bank_that_cannot_start_leaves_th
 
 
 def test_raw_gets_only_faults_that_need_no_transaction(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     tally = search(tmp_path, 15, tally=RoundsTally(1, "raw", {}, nemeses=usual_nemeses()))
     with without_engine(lambda _: None):
         for each in tally.rounds:

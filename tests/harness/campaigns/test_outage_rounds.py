@@ -21,7 +21,7 @@ GIVEN = {"client": "client-go"}
 
 @pytest.fixture(autouse=True)
 def _no_engine(monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     with without_engine(lambda _: None):
         yield
 

@@ -118,7 +118,7 @@ def drawn_digest(name, seeds, folder):
 @pytest.fixture(autouse=True)
 def _released_sorts_without_engine(monkeypatch):
     only_released_sorts(monkeypatch)
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     with without_engine(lambda _: None):
         yield
 

@@ -6,7 +6,7 @@ import shutil
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.cluster import tikv_in_docker
+from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.campaigns.real_shrink import command
 from quorumquake.harness.check.findings import sort_of
 from quorumquake.harness.cli import commands, guarded, invoke

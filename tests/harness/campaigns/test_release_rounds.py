@@ -16,7 +16,7 @@ EXITS = "a store's disk hangs until it exits"
 
 @pytest.fixture(autouse=True)
 def _no_engine(monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     with without_engine(lambda _: None):
         yield
 

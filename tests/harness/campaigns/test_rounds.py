@@ -73,7 +73,7 @@ def focused(given, nemeses=None, seed=1):
 
 
 def test_each_focus_comes_in_turn_and_repeats_only_its_kind(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     with without_engine(lambda _: None):
         plans = {
             kind: plan_round(RoundOrder(1, recipe, 90, {"client": "client-go"}), str(tmp_path))
@@ -96,7 +96,7 @@ def test_no_follower_hibernates_in_a_round_that_waits_for_its_request_for_votes(
 
 @pytest.mark.parametrize("others", [(), ("raft", "churn", "requests"), ("kill", "raft"), ("schedule", "pd")])
 def test_a_round_kills_few_clients_whatever_its_other_faults(others, tmp_path, monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     order = RoundOrder(1, Recipe("bank", 1, ("client-kill", *others)), 90, {"client": "client-go"})
     with without_engine(lambda _: None):
         faults = plan_round(order, str(tmp_path)).schedule.faults

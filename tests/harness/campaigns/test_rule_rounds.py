@@ -34,7 +34,7 @@ OF_BANK = Round(0, Recipe("bank", 1), ExitCode.UNKNOWN, testing_s=90)  # so that
 
 @pytest.fixture
 def no_engine(monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     with without_engine(lambda _: None):
         yield
 

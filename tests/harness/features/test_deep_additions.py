@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster import tikv_in_docker
+from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.cli import commands
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.run.clusters import without_engine

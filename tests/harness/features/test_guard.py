@@ -45,7 +45,7 @@ ALLOWED = {
     "cluster/tikv/topology/resize.py": ["deep"],  # the spare store, which only the topology can count
     # These load or list the files of settings, all in the same way.
     "cluster/tikv/layout.py": ["deep", "kv_layers"],
-    "cluster/tikv_in_docker.py": ["kv_layers"],
+    "cluster/tikv_in_docker/cluster.py": ["kv_layers"],
 }
 
 

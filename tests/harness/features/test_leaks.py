@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from quorumquake.checkers.leaks import judge_leaks
-from quorumquake.cluster.facilities import Facilities
+from quorumquake.cluster.api.facilities import Facilities
 from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.cluster.facilities import Facilities, facilities_of
+from quorumquake.cluster.api.facilities import Facilities, facilities_of
 from quorumquake.cluster.tikv.raft_relay import RaftRelay
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import RealClock
@@ -22,7 +22,7 @@ from tests.support.needs import need_go
 
 @pytest.fixture(autouse=True)
 def _no_engine(monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     with without_engine(lambda _: None):
         yield
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.cluster.facilities import Facilities
+from quorumquake.cluster.api.facilities import Facilities
 from quorumquake.harness.campaigns.gate_limits import Requirement, unmet
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.leaders import LEADERS

@@ -47,7 +47,7 @@ def started(monkeypatch, tmp_path):
     monkeypatch.setattr(library, "ask_hello", hello)
     monkeypatch.setattr(library, "is_dry_run", lambda: False)  # only the engine is assumed
     monkeypatch.setattr(chosen_driver, "_remembered_driver", library.find_driver)
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
     monkeypatch.chdir(tmp_path)
     with without_engine(lambda _: None):
         yield commands

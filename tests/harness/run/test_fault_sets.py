@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 from quorumquake.checkers.run.fault_proofs import FaultProofs
-from quorumquake.cluster import tikv_in_docker
+from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.campaigns.gate import _runs, read_gate
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.fault_choice import FaultChoice

@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from quorumquake.cluster import tikv_in_docker
+from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND

@@ -27,7 +27,7 @@ TESTS = Path(__file__).parents[2]
 
 @pytest.fixture(autouse=True)
 def no_engine(monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
 
 
 @pytest.fixture

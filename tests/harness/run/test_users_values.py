@@ -6,7 +6,7 @@ import msgspec
 import pytest
 import yaml
 
-from quorumquake.cluster.facilities import notes_of
+from quorumquake.cluster.api.facilities import notes_of
 from quorumquake.cluster.tikv.leases import milliseconds
 from quorumquake.cluster.tikv.machine_share import Machine
 from quorumquake.cluster.tikv.settings import each_setting

@@ -26,7 +26,7 @@ KILL = '{ at = "1s", for = "2s", kind = "kill", on = "kv1" }'
 @pytest.fixture
 def written(tmp_path, monkeypatch):
     """Return a function that makes the spec of a scenario with these faults and top lines."""
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
 
     def read(*faults, top="", limit="4s"):
         file = tmp_path / "written.toml"

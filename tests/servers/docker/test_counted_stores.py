@@ -9,9 +9,9 @@ import tarfile
 import pytest
 
 from quorumquake.cluster.api import ignore_step
-from quorumquake.cluster.counted_docker import counting, find_changed_code
 from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
+from quorumquake.cluster.tikv_in_docker.coverage import counting, find_changed_code
 from quorumquake.harness.config.given_options import docker_options
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.outcomes.changed_lines import changed_lines

@@ -24,7 +24,7 @@ from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_
 from quorumquake.cluster.hosts.docker.events import find_events
 from quorumquake.cluster.hosts.exits import ExitFinder, OrderedStops
 from quorumquake.cluster.hosts.host import ServerProfile
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from tests.support.docker.shell import SMALLEST, SUBNET, cleaning
 from tests.support.needs import need_program

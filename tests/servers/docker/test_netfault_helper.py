@@ -31,7 +31,7 @@ from quorumquake.cluster.hosts.docker.objects import create_network, find_cluste
 from quorumquake.cluster.hosts.docker.ownership import own_identity
 from quorumquake.cluster.linux.netns import is_privileged
 from quorumquake.cluster.tikv.layout import ClusterLayout
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode

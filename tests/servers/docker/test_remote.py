@@ -13,16 +13,16 @@ import sys
 import docker.errors
 import pytest
 
-from quorumquake.cluster.found_docker import is_orphaned
-from quorumquake.cluster.hosts import tunnels
+from quorumquake.cluster.connections import tunnels
+from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.hosts.docker import images, locality, remote
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import create_network, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER
 from quorumquake.cluster.hosts.docker.remote import Tunnel
 from quorumquake.cluster.hosts.exits import ServerEvent
-from quorumquake.cluster.proxy import Proxy
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
+from quorumquake.cluster.tikv_in_docker.existing import is_orphaned
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from tests.support.docker.local_image import IMAGE, ensure_local_image
 from tests.support.docker.remote_engine import remote_engine

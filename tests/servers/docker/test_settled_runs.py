@@ -5,7 +5,7 @@ import json
 import pytest
 
 from quorumquake.cluster.tikv import releases
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, RegionsNotReady
 from quorumquake.harness.core.probes import PROBES

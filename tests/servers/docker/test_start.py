@@ -25,7 +25,7 @@ from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.layout import config_of
 from quorumquake.cluster.tikv.pd_api import PdApi
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.cli.doctor import doctor, examine
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode

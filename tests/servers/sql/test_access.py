@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.sql.cluster import identify
 from quorumquake.harness.config.database_url import password_of, take_password
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError

@@ -16,7 +16,7 @@ from quorumquake.cluster.api.errors import (
     Undetermined,
     WriteConflict,
 )
-from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.sql.connection import SqlError
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.situation import Situation, Topology

@@ -24,7 +24,7 @@ from quorumquake.cluster.api.errors import (
     UnavailableBeforeCommit,
     Undetermined,
 )
-from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
+from quorumquake.cluster.api.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.tikv.clients.client_go.store import GoStore
 from quorumquake.cluster.tikv.clients.driver.protocol import CALL_TIMEOUT_S
 from quorumquake.cluster.tikv.external import ExternalCluster

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from quorumquake.cluster.hosts.tunnels import go_environment
+from quorumquake.cluster.connections.tunnels import go_environment
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.hosts.tunnels import go_environment
+from quorumquake.cluster.connections.tunnels import go_environment
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.line_process import Exited, start_process

@@ -14,7 +14,7 @@ from typing import BinaryIO, Final, Literal, NamedTuple
 import msgspec
 
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.hosts.tunnels import go_environment
+from quorumquake.cluster.connections.tunnels import go_environment
 from quorumquake.cluster.tikv.clients.driver import protocol
 from quorumquake.cluster.tikv.clients.driver.group import ProcessGroup, describe_exit
 from quorumquake.cluster.tikv.clients.driver.protocol import Hello, HelloRequest, Reply, Request

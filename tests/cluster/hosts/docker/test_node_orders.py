@@ -10,9 +10,9 @@ from types import SimpleNamespace
 import docker.errors
 import pytest
 
-from quorumquake.cluster import tikv_in_docker as module
 from quorumquake.cluster.tikv.layout import ClusterLayout
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker import cluster as module
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.config.docker_options import DockerOptions
 
 

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from quorumquake.cluster import tikv_in_kubernetes
 from quorumquake.cluster.hosts.pods.api import Namespace
-from quorumquake.cluster.tikv_in_kubernetes import KubernetesCluster
+from quorumquake.cluster.tikv_on_hosts import kubernetes as tikv_in_kubernetes
+from quorumquake.cluster.tikv_on_hosts.kubernetes import KubernetesCluster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.nemesis.blast_radius import admit

@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorumquake.cluster import tikv_in_docker
 from quorumquake.cluster.tikv.store_setup import StoreSetup
+from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.rounds.choices import RAW, possible_workloads
 from quorumquake.harness.core.errors import QuorumquakeError

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.api.errors import Aborted, Undetermined, WriteConflict
-from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
+from quorumquake.cluster.api.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.sim.client import SimTxn
 from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.commit_record.store import MOST_KEYS, RecordedStore, Recording

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster import tikv_in_docker
 from quorumquake.cluster.linux import loop_disk
+from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError

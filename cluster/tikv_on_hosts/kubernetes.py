@@ -14,7 +14,8 @@ from typing import Any, ClassVar, Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.api import OnStep, ignore_step
-from quorumquake.cluster.facilities import Facilities
+from quorumquake.cluster.api.facilities import Facilities
+from quorumquake.cluster.connections.proxy import Proxy
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile, NodeEntry
 from quorumquake.cluster.hosts.pods.api import Namespace, Pod
@@ -22,11 +23,10 @@ from quorumquake.cluster.hosts.pods.helpers import NAME, Helpers
 from quorumquake.cluster.hosts.pods.host import PodHost
 from quorumquake.cluster.hosts.pods.job import OWN_POD, OWN_UID, require_rights, rights_of_job
 from quorumquake.cluster.hosts.pods.servers import PodInventory
-from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import MOUNTED, Access
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.pd_api import PdError
-from quorumquake.cluster.with_hosts import ClusterWithHosts
+from quorumquake.cluster.tikv_on_hosts.cluster import ClusterWithHosts
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 

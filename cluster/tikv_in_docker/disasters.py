@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.tikv.layout import DATA
 from quorumquake.cluster.tikv.readiness import split_at, wait_for_leader, wait_until_ready
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import all_of
 

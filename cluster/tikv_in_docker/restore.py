@@ -25,7 +25,7 @@ from quorumquake.cluster.tikv.layout import CONFIG, ClusterLayout, NodeSpec, lay
 from quorumquake.cluster.tikv.pd_api import until_pd
 from quorumquake.cluster.tikv.readiness import wait_for_leader
 from quorumquake.cluster.tikv.settings import laid_over
-from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.config.given_options import docker_options
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError

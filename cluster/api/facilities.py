@@ -19,9 +19,9 @@ if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none
     from quorumquake.cluster.api.backups import BackupFolder
     from quorumquake.cluster.api.lookout import OpenLookout
     from quorumquake.cluster.api.probes import Probes
+    from quorumquake.cluster.connections.proxy import Proxy
     from quorumquake.cluster.hosts.inventory.file import HostsFile
     from quorumquake.cluster.hosts.pods.api import Namespace
-    from quorumquake.cluster.proxy import Proxy
     from quorumquake.harness.core.leaks import Reading
     from quorumquake.harness.core.reach import Reach
     from quorumquake.harness.core.usage import Usage

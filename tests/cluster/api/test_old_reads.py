@@ -9,10 +9,10 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from quorumquake.cluster import old_reads
+from quorumquake.cluster.api import old_reads
 from quorumquake.cluster.api.errors import BelowSafePoint, LostValue
+from quorumquake.cluster.api.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.api.store import ReadsReplicas, scans_reverse
-from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.pd_api import PdApi
 

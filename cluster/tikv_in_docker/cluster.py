@@ -23,11 +23,9 @@ from quorumquake.cluster.api import (
     OnStep,
     ignore_step,
 )
+from quorumquake.cluster.api.facilities import Facilities
 from quorumquake.cluster.api.inside_stores import DAMAGE_FILES
 from quorumquake.cluster.api.zones import Zones
-from quorumquake.cluster.counted_docker import StoreCounters
-from quorumquake.cluster.facilities import Facilities
-from quorumquake.cluster.found_docker import layout_of
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
 from quorumquake.cluster.hosts.docker import locality, remote
@@ -53,7 +51,6 @@ from quorumquake.cluster.hosts.slow_servers import SlowServers
 from quorumquake.cluster.hosts.threads import ServerThreads
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
-from quorumquake.cluster.saved_docker import save_data
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
@@ -78,6 +75,9 @@ from quorumquake.cluster.tikv.store_setup import RunNeeds
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import check_tags, version_of_tikv
 from quorumquake.cluster.tikv.zones import ZonedCluster
+from quorumquake.cluster.tikv_in_docker.coverage import StoreCounters
+from quorumquake.cluster.tikv_in_docker.existing import layout_of
+from quorumquake.cluster.tikv_in_docker.kept_data import save_data
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.config.toml_file import parse_toml

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
-from quorumquake.cluster.hosts.tunnels import open_connection
+from quorumquake.cluster.connections.tunnels import open_connection
 
 Address = tuple[str, int]
 

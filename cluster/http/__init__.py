@@ -1,0 +1,1 @@
+"""A service above the cluster, which the clients use by HTTP."""

@@ -1,0 +1,1 @@
+"""TiKV in Docker. Only this package knows both ``tikv`` and ``hosts.docker``."""

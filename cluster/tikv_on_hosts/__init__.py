@@ -1,0 +1,1 @@
+"""A TiKV that belongs to the user, on hosts that faults may touch: those of a hosts file, or pods in Kubernetes."""
