@@ -22,7 +22,7 @@ from quorumquake.harness.core.replaced import Replaced, replaces
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.fault_table import TABLE
-from quorumquake.nemesis.drill_plan import DrillPlan
+from quorumquake.nemesis.drill import DrillPlan
 from quorumquake.nemesis.fault import Fault, LastingFault
 from quorumquake.nemesis.raft_strikes import TriggeredHold
 from quorumquake.nemesis.registry import CHURN, FAILPOINTS, FAULTS, NEMESES, RAFT, names_of

@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Callable, Collection
 from typing import Final
 
-from quorumquake.cluster.api.lookout import EVICTING_SCORE, SLOW_SCORE, OpenLookout, SeenStores
+from quorumquake.cluster.api.drill import EVICTING_SCORE, SLOW_SCORE, OpenLookout, SeenStores
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.system.aio import until

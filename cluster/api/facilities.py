@@ -17,8 +17,8 @@ from quorumquake.harness.core.stall_bound import Timers
 
 if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none of these
     from quorumquake.cluster.api.backups import BackupFolder
-    from quorumquake.cluster.api.lookout import OpenLookout
-    from quorumquake.cluster.api.probes import Probes
+    from quorumquake.cluster.api.drill import OpenLookout
+    from quorumquake.cluster.api.stalls import Probes
     from quorumquake.cluster.connections.proxy import Proxy
     from quorumquake.cluster.hosts.inventory.file import HostsFile
     from quorumquake.cluster.hosts.pods.api import Namespace

@@ -4,7 +4,7 @@
 //   - With -fuzz, it carries out the programs of `quorumquake fuzz` (package fuzz).
 //   - With -single, it sends the programs of single requests (package single).
 //   - With -records, it prints the MVCC records of some keys (package records).
-//   - With -probe, it sends single requests to single servers (package probe).
+//   - With -stalls, it sends probes: single requests to single servers (package stalls).
 //   - With -backups, it coordinates backups, restores and ingests (package backups).
 //   - With the only argument -relay, it is the relay of Raft messages (package relay).
 //
@@ -31,11 +31,11 @@ import (
 	"quorumquake.invalid/client-go/driver"
 	"quorumquake.invalid/client-go/faults"
 	"quorumquake.invalid/client-go/fuzz"
-	"quorumquake.invalid/client-go/probe"
 	"quorumquake.invalid/client-go/protocol"
 	"quorumquake.invalid/client-go/records"
 	"quorumquake.invalid/client-go/relay"
 	"quorumquake.invalid/client-go/single"
+	"quorumquake.invalid/client-go/stalls"
 	"quorumquake.invalid/client-go/tap"
 	"quorumquake.invalid/client-go/trace"
 )
@@ -68,8 +68,8 @@ func main() {
 			fmt.Fprintln(os.Stderr, protocol.OneLine(err))
 			os.Exit(1)
 		}
-	case o.probes:
-		err = probe.Serve(polledInput(), out, o.pd(), o.settings)
+	case o.stalls:
+		err = stalls.Serve(polledInput(), out, o.pd(), o.settings)
 	case o.backsUp:
 		err = backups.Serve(polledInput(), out, o.pd(), o.settings)
 	default:

@@ -19,7 +19,7 @@ type options struct {
 	ownCluster   bool
 	sendsSingle  bool
 	readsRecords bool
-	probes       bool
+	stalls       bool
 	backsUp      bool
 	arguments    []string // of the driver: routes of the form SERVER=PROXY; of the other modes: see pd
 }
@@ -40,7 +40,7 @@ func parseOptions(arguments []string) options {
 	flags.BoolVar(&o.ownCluster, "own-cluster", false, "these programs may split and merge regions, and move leaders")
 	flags.BoolVar(&o.sendsSingle, "single", false, "send the programs of single requests that the standard input has")
 	flags.BoolVar(&o.readsRecords, "records", false, "print the MVCC records of the keys that the standard input names")
-	flags.BoolVar(&o.probes, "probe", false, "send the single requests that the standard input names")
+	flags.BoolVar(&o.stalls, "stalls", false, "send the single requests that the standard input names")
 	flags.BoolVar(&o.backsUp, "backups", false, "coordinate the backups that the standard input asks for")
 	flags.Parse(arguments)
 	o.arguments = flags.Args()

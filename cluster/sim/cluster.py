@@ -31,16 +31,16 @@ from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.client_locks import COMMIT_TTL_MS, PESSIMISTIC_TTL_MS
 from quorumquake.cluster.sim.client_rpc import CALL_BUDGET_NS, RPC_TIMEOUT_NS, ClusterConnection
+from quorumquake.cluster.sim.drill import SimLookout
 from quorumquake.cluster.sim.faults import SimFaults
 from quorumquake.cluster.sim.leaders import wait_until
-from quorumquake.cluster.sim.lookout import SimLookout
 from quorumquake.cluster.sim.meter import SimMeter
 from quorumquake.cluster.sim.mvcc import LOCK
 from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.peer import Peer
-from quorumquake.cluster.sim.probes import SimProbes
 from quorumquake.cluster.sim.region_machine import WriteEntry
+from quorumquake.cluster.sim.stalls import SimProbes
 from quorumquake.cluster.sim.tikv import TikvServer
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams

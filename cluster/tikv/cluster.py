@@ -19,7 +19,7 @@ from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_keyspace
 from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
-from quorumquake.cluster.tikv.lookout import TikvLookout
+from quorumquake.cluster.tikv.drill import TikvLookout
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.pd_operations import PdFaults

@@ -11,7 +11,7 @@ from typing import Any
 
 import httpx
 
-from quorumquake.cluster.api.probes import Answer
+from quorumquake.cluster.api.stalls import Answer
 from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.text import printable
 

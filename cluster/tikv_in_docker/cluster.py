@@ -29,7 +29,7 @@ from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
 from quorumquake.cluster.hosts.docker import locality, remote
-from quorumquake.cluster.hosts.docker.backup_folder import SharedBackupFolder
+from quorumquake.cluster.hosts.docker.backups import SharedBackupFolder
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.events import find_events
 from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec
@@ -58,9 +58,9 @@ from quorumquake.cluster.tikv.damaged_stores import DamagedStores
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.handovers import Handovers
-from quorumquake.cluster.tikv.holdings import StoreHoldings
 from quorumquake.cluster.tikv.labelled import in_zones_of, wait_for_spread
 from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec
+from quorumquake.cluster.tikv.leaks import StoreHoldings
 from quorumquake.cluster.tikv.leases import why_no_drift
 from quorumquake.cluster.tikv.live_settings import StoreSettings
 from quorumquake.cluster.tikv.membership import StoreMembership

@@ -14,8 +14,8 @@ from quorumquake.cluster.api.facilities import Facilities
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
+from quorumquake.cluster.tikv.drill import TikvLookout
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.lookout import TikvLookout
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.pd_operations import PdFaults

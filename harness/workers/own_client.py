@@ -8,12 +8,12 @@ import dataclasses
 from collections.abc import AsyncIterator
 
 from quorumquake.cluster.api.facilities import facilities_of
-from quorumquake.cluster.api.probes import Probes
+from quorumquake.cluster.api.stalls import Probes
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, backup_process
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
-from quorumquake.cluster.tikv.probes import ProbedCluster, open_probes
+from quorumquake.cluster.tikv.stalls import ProbedCluster, open_probes
 from quorumquake.harness.feature import Run
 
 

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from quorumquake.cluster.api.probes import Answer, Probes, Route
 from quorumquake.cluster.api.raft import RaftMessages
 from quorumquake.cluster.api.region_orders import RegionOrders
+from quorumquake.cluster.api.stalls import Answer, Probes, Route
 from quorumquake.harness.core.storm_record import RangeProgram
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.system.aio import all_of

@@ -9,8 +9,8 @@ import asyncio
 import itertools
 from typing import Final
 
-from quorumquake.cluster.api.probes import Answer, Route
-from quorumquake.cluster.api.replica_probes import catch_up, scan_replicas
+from quorumquake.cluster.api.replicas import catch_up, scan_replicas
+from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.storm_record import RangeProgram, RemovedReplica
 from quorumquake.harness.core.time import SECOND

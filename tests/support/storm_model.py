@@ -7,7 +7,7 @@ import itertools
 import msgspec
 from msgspec.structs import replace
 
-from quorumquake.cluster.api.probes import Answer, Route
+from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.harness.core.probes import End, ReplicaRecords, ReplicaState
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm

@@ -1,5 +1,5 @@
 // Package steps carries out the programs of `quorumquake fuzz`. It imports only client-go and what client-go needs,
-// because each finding comes with a copy of these files (interpreter.py).
+// because each finding comes with a copy of these files (fuzz/interpreter.py).
 package steps
 
 import (

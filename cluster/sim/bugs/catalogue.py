@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from quorumquake.cluster.sim.bugs import (
-    change_feed,
     clients,
+    feed,
     pd,
     pessimistic_locks,
     raft,
@@ -19,7 +19,7 @@ from quorumquake.cluster.sim.bugs import (
 )
 from quorumquake.cluster.sim.bugs.bug import Bug
 
-_MODULES: Final = (transactions, pessimistic_locks, clients, reads, raft, regions, scans, pd, change_feed, stalls)
+_MODULES: Final = (transactions, pessimistic_locks, clients, reads, raft, regions, scans, pd, feed, stalls)
 BUGS: Final[Mapping[str, Bug]] = {
     bug.name: bug for module in _MODULES for bug in vars(module).values() if isinstance(bug, Bug)
 }

@@ -25,7 +25,7 @@ from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, plan_run, used_client
 from quorumquake.harness.run.run import Finished, run
-from quorumquake.nemesis.drill_plan import expected_words
+from quorumquake.nemesis.drill import expected_words
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.live_runs import LiveRuns

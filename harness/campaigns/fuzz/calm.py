@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.store.lost_locks import find_lost_lock
 from quorumquake.checkers.store.programs import judge
-from quorumquake.cluster.api.probes import Probes
-from quorumquake.cluster.tikv.probes import ProbedCluster, open_probes
+from quorumquake.cluster.api.stalls import Probes
+from quorumquake.cluster.tikv.stalls import ProbedCluster, open_probes
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.steps import ORDERS, Program, Trace

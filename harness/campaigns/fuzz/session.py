@@ -25,9 +25,9 @@ from quorumquake.checkers.store.programs import Violation
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
-from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters
-from quorumquake.cluster.tikv.clients.client_go.lanes import Lanes
-from quorumquake.cluster.tikv.probes import ProbedCluster
+from quorumquake.cluster.tikv.clients.client_go.fuzz.interpreter import Interpreters
+from quorumquake.cluster.tikv.clients.client_go.fuzz.lanes import Lanes
+from quorumquake.cluster.tikv.stalls import ProbedCluster
 from quorumquake.harness.campaigns.fuzz.calls import left_out
 from quorumquake.harness.campaigns.fuzz.calm import confirm_lost_locks
 from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials, breakdown_finding

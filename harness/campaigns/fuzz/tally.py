@@ -9,7 +9,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.cluster.tikv.clients.client_go.interpreter import go_source
+from quorumquake.cluster.tikv.clients.client_go.fuzz.interpreter import go_source
 from quorumquake.harness.campaigns.fuzz.requests.standalone import source_of
 from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, Count, Tally, read_tally
 from quorumquake.harness.core.steps import Trace

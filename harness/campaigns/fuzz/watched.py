@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from quorumquake.checkers.requests.judge import OF_OTHER
 from quorumquake.cluster.api import Cluster, OnStep, ignore_step
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.client_go.lanes import Lanes
+from quorumquake.cluster.tikv.clients.client_go.fuzz.lanes import Lanes
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.history.server_exits import ServerExit

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from quorumquake.cluster.api.lookout import PD_GROUP, Lookout, SeenRegion
+from quorumquake.cluster.api.drill import PD_GROUP, Lookout, SeenRegion
 from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.features.drill.watch import Watch

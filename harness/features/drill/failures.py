@@ -16,7 +16,7 @@ from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.nemesis.blast_radius import OF_NODES, why_not_on
-from quorumquake.nemesis.drill_plan import DrillPlan, PlannedFailure
+from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
 from quorumquake.nemesis.registry import ALL, why_no_fault
 from quorumquake.nemesis.situation import Topology
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.cluster.api.lookout import SLOW_SCORE, Lookout
+from quorumquake.cluster.api.drill import SLOW_SCORE, Lookout
 from quorumquake.harness.core.drill_record import Ended
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.feature import Run

@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from quorumquake.checkers.drill.service import why_no_baseline
+from quorumquake.cluster.api.drill import Lookout
 from quorumquake.cluster.api.facilities import facilities_of
-from quorumquake.cluster.api.lookout import Lookout
 from quorumquake.harness.core.drill_record import Baseline, Begin, Ended, Entry, Skipped, Started
 from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -24,7 +24,7 @@ from quorumquake.harness.features.drill.recovery import Recovery
 from quorumquake.harness.features.drill.service import ServiceLevel
 from quorumquake.harness.features.drill.watch import Watch
 from quorumquake.nemesis.blast_radius import why_not_on
-from quorumquake.nemesis.drill_plan import DrillPlan, PlannedFailure
+from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.situation import NotApplicable, Topology
 

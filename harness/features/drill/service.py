@@ -7,7 +7,7 @@ from collections import Counter, deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorumquake.cluster.api.lookout import SeenRegion
+from quorumquake.cluster.api.drill import SeenRegion
 from quorumquake.harness.core.time import SECOND
 
 WINDOW_NS: Final = 10 * SECOND  # as long as a heartbeat of a store, so PD's view is then newer than the repair

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.cluster.api.lookout import Lookout, SeenRegion, SeenStores
+from quorumquake.cluster.api.drill import Lookout, SeenRegion, SeenStores
 from quorumquake.harness.core.drill_record import Entry, Event, Regions, Strain
 from quorumquake.harness.core.text import count, either, size
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock

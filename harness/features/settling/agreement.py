@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from quorumquake.cluster.api.probes import Route
-from quorumquake.cluster.api.replica_probes import catch_up
+from quorumquake.cluster.api.replicas import catch_up
+from quorumquake.cluster.api.stalls import Route
 from quorumquake.harness.core.probes import ReplicaState
 
 

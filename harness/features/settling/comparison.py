@@ -7,7 +7,7 @@ import math
 from typing import Final
 
 from quorumquake.checkers.progress.checker import comparable
-from quorumquake.cluster.api.replica_probes import scan_replicas
+from quorumquake.cluster.api.replicas import scan_replicas
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.settling.prober import Prober
 

@@ -13,7 +13,7 @@ from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.progress.checker import NAME, ProgressChecker
 from quorumquake.checkers.run import settling
 from quorumquake.cluster.api.facilities import facilities_of
-from quorumquake.cluster.api.probes import Probes
+from quorumquake.cluster.api.stalls import Probes
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, describe
 from quorumquake.harness.core.generators import at_times, observed, on_nemesis, phases

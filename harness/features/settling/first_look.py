@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.api.probes import Answer, Route, SafeTs
+from quorumquake.cluster.api.stalls import Answer, Route, SafeTs
 from quorumquake.cluster.api.store import LOGICAL_BITS
 from quorumquake.harness.core.probes import WITHOUT_WRITE, Attempt, FirstLook, Kind, ReplicaState, Subject
 from quorumquake.harness.core.time import MILLISECOND

@@ -11,8 +11,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.progress.explain import symptom_of
-from quorumquake.cluster.api.probes import Answer, Route
-from quorumquake.cluster.api.replica_probes import catch_up
+from quorumquake.cluster.api.replicas import catch_up
+from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.harness.core.probes import Attempt, ReplicaState, Subject
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.settling.prober import Prober, key_name

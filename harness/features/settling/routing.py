@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from quorumquake.cluster.api.probes import Answer, Route
+from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.harness.core.probes import Subject
 
 DEADLINE_S: Final = 2.0

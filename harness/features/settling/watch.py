@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.api.probes import Answer, Route
+from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.harness.core.probes import Attempt
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.settling.prober import Prober

@@ -7,9 +7,10 @@ import sys
 import pytest
 
 from quorumquake.cluster.tikv.access import PLAIN
-from quorumquake.cluster.tikv.clients.client_go import interpreter, mvcc, numbered_calls
+from quorumquake.cluster.tikv.clients.client_go import mvcc, numbered_calls
+from quorumquake.cluster.tikv.clients.client_go.fuzz import interpreter
 from quorumquake.cluster.tikv.clients.client_go.line_process import NoReply
-from quorumquake.cluster.tikv.clients.client_go.probe import probe_process
+from quorumquake.cluster.tikv.clients.client_go.stalls import probe_process
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.support.programs import program_of
 

@@ -9,7 +9,7 @@ from urllib.parse import unquote_to_bytes
 import httpx
 import pytest
 
-from quorumquake.cluster.api.probes import Route
+from quorumquake.cluster.api.stalls import Route
 from quorumquake.cluster.tikv.access import PRELOAD_START, Access
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.pd_api import PdApi, Preloaded

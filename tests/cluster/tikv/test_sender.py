@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from quorumquake.cluster.tikv.clients.client_go import sender
-from quorumquake.cluster.tikv.clients.client_go.sender import Abandoned, Sender, standalone_source
+from quorumquake.cluster.tikv.clients.client_go.fuzz import sender
+from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import Abandoned, Sender, standalone_source
 from quorumquake.harness.core.requests import HIGHEST, Ask, Sent
 from quorumquake.harness.system.go_program import GO_SOURCES
 from tests.support.needs import GO_ENVIRONMENT, need_go

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from quorumquake.cluster.api import evictions
-from quorumquake.cluster.api.lookout import SeenStores
+from quorumquake.cluster.api.drill import SeenStores
 from quorumquake.cluster.tikv import cluster as tikv_cluster
 from quorumquake.cluster.tikv import readiness
 from quorumquake.cluster.tikv.access import Access

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters
+from quorumquake.cluster.tikv.clients.client_go.fuzz.interpreter import Interpreters
 from quorumquake.harness.campaigns import loop
 from quorumquake.harness.campaigns.fuzz import command, crashes, search, session, triage, watched
 from quorumquake.harness.core.errors import ExitCode
@@ -75,7 +75,7 @@ def clusters(tmp_path, monkeypatch):
     monkeypatch.setattr(session, "make_cluster", make)
     monkeypatch.setattr(session, "build_program", lambda _: client)
     monkeypatch.setattr(command, "announce_notes", lambda _: None)
-    monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.lanes.go_environment", lambda _: None)
+    monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.fuzz.lanes.go_environment", lambda _: None)
     monkeypatch.setattr(session.FuzzSession, "_choose_steps", lambda *_: asyncio.sleep(0))
     monkeypatch.setattr(session, "resolve_left_locks", lambda *_: asyncio.sleep(0, []))
     monkeypatch.setattr(search, "draw_programs", lambda *_: PROGRAMS)

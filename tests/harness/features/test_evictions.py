@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from quorumquake.cluster.sim import cluster as simulation
-from quorumquake.cluster.sim.lookout import SimLookout
+from quorumquake.cluster.sim.drill import SimLookout
 from quorumquake.harness.config.cluster_choice import ClusterChoice
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.progress.checker import UNJUDGED
-from quorumquake.cluster.api.probes import Answer, MetLock, SafeTs
+from quorumquake.cluster.api.stalls import Answer, MetLock, SafeTs
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.cluster.sim.probes import SimProbes
+from quorumquake.cluster.sim.stalls import SimProbes
 from quorumquake.cluster.tikv.timers import timers_of
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.stall_bound import Timers

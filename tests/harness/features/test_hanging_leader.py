@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.cluster.api.probes import Answer
+from quorumquake.cluster.api.stalls import Answer
 from quorumquake.harness.core.probes import Conditions
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.settling.prober import Prober

@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
-from quorumquake.cluster.api.probes import Answer, Route
+from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.pd import PdMember
-from quorumquake.cluster.sim.probes import SimProbes
+from quorumquake.cluster.sim.stalls import SimProbes
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import SETTLE

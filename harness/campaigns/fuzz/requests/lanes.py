@@ -11,8 +11,8 @@ from typing import Final
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.client_go.lanes import Lanes
-from quorumquake.cluster.tikv.clients.client_go.sender import Abandoned, Sender
+from quorumquake.cluster.tikv.clients.client_go.fuzz.lanes import Lanes
+from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import Abandoned, Sender
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import World
 from quorumquake.harness.campaigns.fuzz.requests.play import cut_off, play, settings_of
 from quorumquake.harness.campaigns.fuzz.requests.turns import Turns, Visit

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorumquake.checkers.requests.judge import OTHER_BUILD
 from quorumquake.checkers.store.programs import Violation
-from quorumquake.cluster.tikv.clients.client_go.sender import standalone_source
+from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import standalone_source
 from quorumquake.harness.core.steps import Trace
 
 

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from quorumquake.cluster.tikv.clients.client_go.sender import Abandoned
+from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import Abandoned
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import World
 from quorumquake.harness.core.request_steps import ALONE, COMPUTED, flags_of
 from quorumquake.harness.core.requests import MILLISECOND_TS, Ask, Message, after_pause

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Final, NoReturn, cast
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.api.lookout import Lookout
+from quorumquake.cluster.api.drill import Lookout
 from quorumquake.cluster.tikv.recovery_api import RecoveryApi
 from quorumquake.cluster.tikv.timers import duration_ms, positive_number
 from quorumquake.cluster.tikv.two_sites import members_among, stores_among

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.request_model.store import ModelStore
-from quorumquake.cluster.tikv.clients.client_go.sender import Abandoned
+from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import Abandoned
 from quorumquake.harness.campaigns.fuzz import command, crashes, request_session, trial, watched
 from quorumquake.harness.campaigns.fuzz.requests import ahead, lanes
 from quorumquake.harness.campaigns.rounds.one_round import run_round
@@ -100,7 +100,7 @@ def clusters(tmp_path, monkeypatch):
     monkeypatch.setattr(request_session.RequestSession, "_choose_steps", lambda *_: asyncio.sleep(0))
     monkeypatch.setattr(lanes, "Sender", lambda words, *_: Sender(made[int(words[-1])]))
     monkeypatch.setattr(command, "announce_notes", lambda _: None)
-    monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.lanes.go_environment", lambda _: None)
+    monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.fuzz.lanes.go_environment", lambda _: None)
     monkeypatch.setattr(crashes, "_EXIT_S", 0)
     return made
 

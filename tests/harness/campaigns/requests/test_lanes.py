@@ -9,7 +9,7 @@ import pytest
 
 from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.client_go.sender import Abandoned
+from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import Abandoned
 from quorumquake.harness.campaigns.fuzz.requests import lanes as request_lanes
 from quorumquake.harness.campaigns.fuzz.requests import turns as request_turns
 from quorumquake.harness.campaigns.fuzz.requests.lanes import RequestLanes
@@ -30,7 +30,7 @@ class Bench:
         sender = SimpleNamespace(ask=lambda lane, ask: senders[lane].ask(ask))
         monkeypatch.setattr(request_lanes, "Sender", lambda *_: sender)
         monkeypatch.setattr(request_lanes, "facilities_of", lambda _: SimpleNamespace(name_at=str))
-        monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.lanes.go_environment", lambda _: None)
+        monkeypatch.setattr("quorumquake.cluster.tikv.clients.client_go.fuzz.lanes.go_environment", lambda _: None)
         faults = SimpleNamespace(kill=self.kill, start=lambda _: asyncio.sleep(0))
         self.lanes = RequestLanes(tmp_path / "client", SimpleNamespace(faults=faults), "qq/", lanes)
         self.lanes.connect(["pd"], Access(), tmp_path / "log")

@@ -10,11 +10,11 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.api.lookout import SeenRegion
+from quorumquake.cluster.api.drill import SeenRegion
 from quorumquake.cluster.sim import cluster as simulation
 from quorumquake.cluster.sim.client import SimStore
+from quorumquake.cluster.sim.drill import SimLookout
 from quorumquake.cluster.sim.faults import SimFaults
-from quorumquake.cluster.sim.lookout import SimLookout
 from quorumquake.harness.config.cluster_choice import ClusterChoice
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.drill_record import DRILL, Baseline, Ended, Event, Regions, Skipped, Started

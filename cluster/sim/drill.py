@@ -5,12 +5,12 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Sequence
 
-from quorumquake.cluster.api.lookout import PD_GROUP, SeenRegion, SeenStores
+from quorumquake.cluster.api.drill import PD_GROUP, SeenRegion, SeenStores
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.cluster.sim.pd import RAFT_CONFIG as PD_CONFIG
 from quorumquake.cluster.sim.pd import PdMember
-from quorumquake.cluster.sim.probes import state_of
+from quorumquake.cluster.sim.stalls import state_of
 from quorumquake.cluster.sim.tikv import TikvServer
 from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.stall_bound import Timers
@@ -18,7 +18,7 @@ from quorumquake.harness.core.time import SECOND
 
 
 class SimLookout:
-    """Implements ``cluster.api.lookout.Lookout``, which describes the methods."""
+    """Implements ``cluster.api.drill.Lookout``, which describes the methods."""
 
     def __init__(
         self, pd: Sequence[PdMember], tikv: Sequence[TikvServer], timers: Timers, keys: Sequence[bytes]

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.api.probes import Answer, Probes, Route
+from quorumquake.cluster.api.stalls import Answer, Probes, Route
 from quorumquake.harness.core.probes import Comparison, ReplicaRecords, ReplicaState
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.system.aio import all_of

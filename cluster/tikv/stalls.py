@@ -10,11 +10,11 @@ from typing import Any, BinaryIO, Final, NamedTuple
 
 import httpx
 
-from quorumquake.cluster.api.probes import Answer, MetLock, Route, SafeTs
+from quorumquake.cluster.api.stalls import Answer, MetLock, Route, SafeTs
 from quorumquake.cluster.connections.tunnels import go_environment
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
-from quorumquake.cluster.tikv.clients.client_go.probe import (
+from quorumquake.cluster.tikv.clients.client_go.stalls import (
     ProbeProcess,
     ProbeReply,
     RegionView,
@@ -56,7 +56,7 @@ class ProbedCluster(NamedTuple):
 async def open_probes(cluster: ProbedCluster, log: BinaryIO | None = None) -> AsyncIterator[TikvProbes]:
     """Yield the probes of a cluster. Raise an EnvironmentFailure if PD does not answer at the start."""
     addresses = cluster.pd_addresses()
-    command = [str(await asyncio.to_thread(build_program)), "--probe", *cluster.access.words(), ",".join(addresses)]
+    command = [str(await asyncio.to_thread(build_program)), "--stalls", *cluster.access.words(), ",".join(addresses)]
     async with probe_process(command, go_environment(addresses[0]), log) as process:
         probes = TikvProbes(cluster, process)
         try:
@@ -67,7 +67,7 @@ async def open_probes(cluster: ProbedCluster, log: BinaryIO | None = None) -> As
 
 
 class TikvProbes:
-    """See ``cluster.api.probes.Probes``. It learns of new stores from ``routes``."""
+    """See ``cluster.api.stalls.Probes``. It learns of new stores from ``routes``."""
 
     def __init__(self, cluster: ProbedCluster, process: ProbeProcess) -> None:
         self._cluster = cluster

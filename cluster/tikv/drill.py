@@ -13,9 +13,9 @@ from urllib.parse import quote, urlsplit
 
 import httpx
 
-from quorumquake.cluster.api.lookout import EVICTING_SCORE, PD_GROUP, SeenRegion, SeenStores
-from quorumquake.cluster.api.probes import Answer
+from quorumquake.cluster.api.drill import EVICTING_SCORE, PD_GROUP, SeenRegion, SeenStores
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
+from quorumquake.cluster.api.stalls import Answer
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.meter import reachable_status_address
 from quorumquake.cluster.tikv.pd_api import PdError, region_from
@@ -60,7 +60,7 @@ class _Api(RecoveryApi):
 
 
 class TikvLookout:
-    """Implements ``cluster.api.lookout.Lookout``, which describes the methods.
+    """Implements ``cluster.api.drill.Lookout``, which describes the methods.
 
     Args:
         pd_addresses: ``HOST:PORT`` of the members of PD.

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 import httpx
 
-from quorumquake.cluster.api.probes import Answer
+from quorumquake.cluster.api.stalls import Answer
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.process_usage import seen_by, usage_of
 from quorumquake.cluster.tikv.layout import DATA

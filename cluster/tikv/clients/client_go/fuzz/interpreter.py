@@ -11,9 +11,9 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.tikv.clients.client_go.build import client_version
-from quorumquake.cluster.tikv.clients.client_go.lanes import Lanes
+from quorumquake.cluster.tikv.clients.client_go.fuzz.lanes import Lanes
+from quorumquake.cluster.tikv.clients.client_go.fuzz.package_source import package_source
 from quorumquake.cluster.tikv.clients.client_go.line_process import Exited, LineProcess, start_process
-from quorumquake.cluster.tikv.clients.client_go.package_source import package_source
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
 from quorumquake.harness.system.aio import all_of
 

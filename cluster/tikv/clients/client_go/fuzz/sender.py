@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.cluster.tikv.clients.client_go.fuzz.package_source import package_source
 from quorumquake.cluster.tikv.clients.client_go.line_process import Exited, LineProcess, NoReply, start_process
-from quorumquake.cluster.tikv.clients.client_go.package_source import package_source
 from quorumquake.harness.core.requests import FIRST, Ask, Message, Sent
 from quorumquake.harness.system.go_program import required_version
 

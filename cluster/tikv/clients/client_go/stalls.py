@@ -1,4 +1,4 @@
-"""The Go process that sends the requests of probes, and its messages: see ``cluster/go/probe``."""
+"""The Go process that sends the requests of probes, and its messages: see ``cluster/go/stalls``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import BinaryIO
 
 import msgspec
 
-from quorumquake.cluster.api.probes import MetLock, Outcome
+from quorumquake.cluster.api.stalls import MetLock, Outcome
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls
 from quorumquake.harness.core.probes import LockState, ReplicaRecords
 

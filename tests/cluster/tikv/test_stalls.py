@@ -7,11 +7,11 @@ import sys
 import httpx
 import pytest
 
-from quorumquake.cluster.api.probes import Answer, Route
+from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.client_go.probe import probe_process
-from quorumquake.cluster.tikv.probes import ProbedCluster, TikvProbes
+from quorumquake.cluster.tikv.clients.client_go.stalls import probe_process
 from quorumquake.cluster.tikv.replica_state import read_replica_state
+from quorumquake.cluster.tikv.stalls import ProbedCluster, TikvProbes
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.probes import ReplicaState
 

@@ -7,8 +7,8 @@ import json
 import httpx
 import pytest
 
-from quorumquake.cluster.api.lookout import SeenRegion
-from quorumquake.cluster.tikv import lookout
+from quorumquake.cluster.api.drill import SeenRegion
+from quorumquake.cluster.tikv import drill as lookout
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.harness.core.stored_keys import encode_key
 

@@ -1,7 +1,7 @@
-// Package probe sends single requests to single servers, without routing and without retries. It reads one request in
+// Package stalls sends single requests to single servers, without routing and without retries. It reads one request in
 // JSON from each line, carries them out at the same time, and writes each reply on a line. The other end is
-// cluster/tikv/clients/client_go/probe.py, and cluster/api/probes.py says what the requests do.
-package probe
+// cluster/tikv/clients/client_go/stalls.py, and cluster/api/stalls.py says what the requests do.
+package stalls
 
 import (
 	"context"

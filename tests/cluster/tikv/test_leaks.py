@@ -12,7 +12,7 @@ import pytest
 
 from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.process_usage import usage_of
-from quorumquake.cluster.tikv import holdings
+from quorumquake.cluster.tikv import leaks as holdings
 from quorumquake.cluster.tikv.leak_timers import leak_timers_of
 from quorumquake.cluster.tikv.pd_api import PdRegion, Preloaded, StoreInfo
 from quorumquake.harness.core.leaks import HOLDINGS

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.api.probes import Answer, MetLock, Route, SafeTs
+from quorumquake.cluster.api.stalls import Answer, MetLock, Route, SafeTs
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_locks import COMMIT_TTL_MS, try_to_resolve
 from quorumquake.cluster.sim.client_rpc import RPC_TIMEOUT_NS, Budget, ClusterConnection, Rpc
@@ -30,7 +30,7 @@ _LIMIT_S: Final = RPC_TIMEOUT_NS / SECOND
 
 
 class SimProbes:
-    """Implements ``cluster.api.probes.Probes``, which describes the methods."""
+    """Implements ``cluster.api.stalls.Probes``, which describes the methods."""
 
     def __init__(self, network: SimNetwork, pd: Sequence[PdMember], tikv: Sequence[TikvServer]) -> None:
         self._network = network

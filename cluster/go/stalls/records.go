@@ -1,4 +1,4 @@
-package probe
+package stalls
 
 // Summarises the records of a replica. Each store collects garbage by itself, so sound replicas agree only on locks,
 // on write records above the safe point, and on the values that these refer to.
