@@ -23,7 +23,8 @@ from quorumquake.cluster.tikv.drill import TikvLookout
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.pd_operations import PdFaults
-from quorumquake.cluster.tikv.readiness import TikvProfile, split_at, spread_leaders, wait_for_leader, wait_until_ready
+from quorumquake.cluster.tikv.profile import TikvProfile
+from quorumquake.cluster.tikv.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
 from quorumquake.cluster.tikv.two_sites import lead_in_first_site, place_in_sites
 from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.config.library_facts import Library

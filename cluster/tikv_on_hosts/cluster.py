@@ -19,7 +19,7 @@ from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.pd_operations import PdFaults
-from quorumquake.cluster.tikv.readiness import TikvProfile
+from quorumquake.cluster.tikv.profile import TikvProfile
 from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.server_exits import ServerExit

@@ -9,7 +9,7 @@ import pytest
 from quorumquake.checkers.known import accept
 from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.cluster.hosts.exits import ExitFinder, OrderedStops, ServerEvent, explain_exit
-from quorumquake.cluster.tikv.readiness import TikvProfile
+from quorumquake.cluster.tikv.profile import TikvProfile
 from quorumquake.harness.check.known_file import general_text, read_known
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext

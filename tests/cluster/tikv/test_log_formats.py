@@ -6,7 +6,7 @@ import pytest
 
 from quorumquake.cluster.hosts.exits import explain_exit
 from quorumquake.cluster.hosts.inventory.node import merge_logs
-from quorumquake.cluster.tikv.readiness import TikvProfile
+from quorumquake.cluster.tikv.profile import TikvProfile
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.story.crash import _backtrace
 

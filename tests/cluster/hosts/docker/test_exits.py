@@ -12,7 +12,7 @@ import pytest
 from quorumquake.cluster.hosts.docker.engine import NODE
 from quorumquake.cluster.hosts.docker.events import find_events
 from quorumquake.cluster.hosts.exits import ExitFinder, OrderedStops, explain_exit
-from quorumquake.cluster.tikv.readiness import TikvProfile
+from quorumquake.cluster.tikv.profile import TikvProfile
 from quorumquake.harness.core.time import SECOND
 
 PROFILE = TikvProfile(None)
