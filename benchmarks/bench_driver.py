@@ -16,7 +16,7 @@ from pathlib import Path
 import uvloop
 
 from quorumquake.cluster.tikv.clients.client_go.store import GoStore, GoStores
-from quorumquake.cluster.tikv.pd_url import parse_pd_url
+from quorumquake.cluster.tikv.pd.url import parse_pd_url
 
 CLIENTS = 12
 

@@ -22,7 +22,7 @@ from side_by_side import standin
 
 from quorumquake.cluster.api.requests import SENDING_PROCESS
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
-from quorumquake.cluster.tikv.pd_url import parse_pd_url
+from quorumquake.cluster.tikv.pd.url import parse_pd_url
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 GOAL = 0.05

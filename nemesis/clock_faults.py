@@ -1,8 +1,8 @@
 """Faults of clocks: wall clocks that jump, clocks that run fast or slow, monotonic clocks that step back.
 
 TiKV's leases do not depend on wall clocks. They rely on monotonic clocks that never step, and whose rates are wrong by
-at most 2 %, if the lease is short enough for that: see ``cluster.tikv.leases``. ``ClockStep`` and ``StaleLease`` go
-beyond these assumptions.
+at most 2 %, if the lease is short enough for that: see ``cluster.tikv.settings.leases``.
+``ClockStep`` and ``StaleLease`` go beyond these assumptions.
 """
 
 from __future__ import annotations

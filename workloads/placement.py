@@ -13,8 +13,8 @@ import msgspec
 from quorumquake.checkers.invariants import Finding, Invariant, Suspected
 from quorumquake.cluster.api import PLACE_REPLICAS, Store
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
-from quorumquake.cluster.tikv.placement import (
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
+from quorumquake.cluster.tikv.pd.placement import (
     Placed,
     find_replicas,
     is_spread,

@@ -18,8 +18,8 @@ from quorumquake.cluster.api.raw import is_raw
 from quorumquake.cluster.connections.tunnels import proxy_variables
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError
-from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError
+from quorumquake.cluster.tikv.pd.scoped import ScopedPdApi
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import retry
 

@@ -20,12 +20,12 @@ from quorumquake.cluster.tikv.access_check import check_keyspace
 from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.drill import TikvLookout
-from quorumquake.cluster.tikv.meter import StoreMeter
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
-from quorumquake.cluster.tikv.pd_operations import PdFaults
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
+from quorumquake.cluster.tikv.pd.operations import PdFaults
+from quorumquake.cluster.tikv.pd.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
+from quorumquake.cluster.tikv.pd.two_sites import lead_in_first_site, place_in_sites
 from quorumquake.cluster.tikv.profile import TikvProfile
-from quorumquake.cluster.tikv.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
-from quorumquake.cluster.tikv.two_sites import lead_in_first_site, place_in_sites
+from quorumquake.cluster.tikv.status.meter import StoreMeter
 from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.core.text import listed

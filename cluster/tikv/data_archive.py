@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import IO, Any, Final
 
-from quorumquake.cluster.tikv.layout import CONFIG, FOLDER
+from quorumquake.cluster.tikv.setup.layout import CONFIG, FOLDER
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.input_limits import open_regular

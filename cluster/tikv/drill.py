@@ -17,12 +17,12 @@ from quorumquake.cluster.api.drill import EVICTING_SCORE, PD_GROUP, SeenRegion, 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.api.stalls import Answer
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.meter import reachable_status_address
-from quorumquake.cluster.tikv.pd_api import PdError, region_from
-from quorumquake.cluster.tikv.recovery_api import RecoveryApi
-from quorumquake.cluster.tikv.replica_state import read_replica_state
-from quorumquake.cluster.tikv.settings import Table, value_at
-from quorumquake.cluster.tikv.timers import failover_timers, positive_number
+from quorumquake.cluster.tikv.pd.api import PdError, region_from
+from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
+from quorumquake.cluster.tikv.settings.timers import failover_timers, positive_number
+from quorumquake.cluster.tikv.settings.values import Table, value_at
+from quorumquake.cluster.tikv.status.meter import reachable_status_address
+from quorumquake.cluster.tikv.status.replica_state import read_replica_state
 from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.text import either, printable

@@ -33,9 +33,9 @@ from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.client_links import cut_capability, driver_capabilities
 from quorumquake.cluster.tikv.clients import library
-from quorumquake.cluster.tikv.meter import StoreMeter
-from quorumquake.cluster.tikv.pd_api import PdApi
-from quorumquake.cluster.tikv.pd_url import parse_pd_url
+from quorumquake.cluster.tikv.pd.api import PdApi
+from quorumquake.cluster.tikv.pd.url import parse_pd_url
+from quorumquake.cluster.tikv.status.meter import StoreMeter
 from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.core.time import RealClock
 from quorumquake.harness.system.aio import run_in_real_time

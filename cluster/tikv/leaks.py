@@ -17,14 +17,14 @@ import httpx
 from quorumquake.cluster.api.stalls import Answer
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.process_usage import seen_by, usage_of
-from quorumquake.cluster.tikv.layout import DATA
-from quorumquake.cluster.tikv.leak_timers import longest_leak_timers
-from quorumquake.cluster.tikv.meter import reachable_status_address
-from quorumquake.cluster.tikv.metrics_page import fetch_page
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError, PdRegion, StoreInfo
 from quorumquake.cluster.tikv.releases import lacks
-from quorumquake.cluster.tikv.replica_state import read_replica_state
-from quorumquake.cluster.tikv.settings import Table
+from quorumquake.cluster.tikv.settings.leaks import longest_leak_timers
+from quorumquake.cluster.tikv.settings.values import Table
+from quorumquake.cluster.tikv.setup.layout import DATA
+from quorumquake.cluster.tikv.status.meter import reachable_status_address
+from quorumquake.cluster.tikv.status.metrics_page import fetch_page
+from quorumquake.cluster.tikv.status.replica_state import read_replica_state
 from quorumquake.harness.core import leaks
 from quorumquake.harness.core.leaks import HOLDINGS, Reading
 from quorumquake.harness.core.usage import Usage

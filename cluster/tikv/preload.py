@@ -19,10 +19,10 @@ from quorumquake.cluster.tikv.access import PRELOAD_START
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls
 from quorumquake.cluster.tikv.cluster import TikvCluster
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError
+from quorumquake.cluster.tikv.pd.readiness import spread_leaders
 from quorumquake.cluster.tikv.preload_room import PER_REPLICA, require_capacity, require_space, with_regions
-from quorumquake.cluster.tikv.readiness import spread_leaders
-from quorumquake.cluster.tikv.settings import Table
+from quorumquake.cluster.tikv.settings.values import Table
 from quorumquake.harness.config.preload import Preload
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.text import count, printable

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from quorumquake.cluster.tikv.disk_size import room_for
-from quorumquake.cluster.tikv.settings import Table, value_at
+from quorumquake.cluster.tikv.settings.disk_size import room_for
+from quorumquake.cluster.tikv.settings.values import Table, value_at
 from quorumquake.harness.config.preload import MOST_REGIONS, Preload
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.sizes import parse_size

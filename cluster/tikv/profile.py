@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.cluster.hosts.host import Order, ServerProfile
-from quorumquake.cluster.tikv.meter import StoreMeter
-from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.tikv.pd.api import PdApi
+from quorumquake.cluster.tikv.status.meter import StoreMeter
 from quorumquake.harness.history.server_exits import FAILPOINT_PANIC_LINE
 
 _LAST_LINES: Final = 50  # other threads go on logging for a moment

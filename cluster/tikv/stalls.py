@@ -21,9 +21,9 @@ from quorumquake.cluster.tikv.clients.client_go.stalls import (
     StoreView,
     probe_process,
 )
-from quorumquake.cluster.tikv.meter import reachable_status_address
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
-from quorumquake.cluster.tikv.replica_state import read_replica_state
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
+from quorumquake.cluster.tikv.status.meter import reachable_status_address
+from quorumquake.cluster.tikv.status.replica_state import read_replica_state
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.probes import LockState, ReplicaRecords, ReplicaState
 from quorumquake.harness.core.text import printable

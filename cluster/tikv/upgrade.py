@@ -18,9 +18,9 @@ import msgspec
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv.cluster import TikvCluster
-from quorumquake.cluster.tikv.layout import ClusterLayout
-from quorumquake.cluster.tikv.pd_api import PdError, until_pd
-from quorumquake.cluster.tikv.versions import ProgramVersion, RunOnce, read_versions, refuse_downgrade
+from quorumquake.cluster.tikv.pd.api import PdError, until_pd
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.versions import ProgramVersion, RunOnce, read_versions, refuse_downgrade
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import START_S
 

@@ -13,8 +13,8 @@ from quorumquake.cluster.api import QUEUED_DELAY, Node, OnStep
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.linux.delays import CLIENTS, Delays
 from quorumquake.cluster.tikv.cluster import TikvCluster
-from quorumquake.cluster.tikv.pd_api import PdError, until_pd
-from quorumquake.cluster.tikv.placement import Placed, find_replicas, is_spread, keep_apart, remove_rules
+from quorumquake.cluster.tikv.pd.api import PdError, until_pd
+from quorumquake.cluster.tikv.pd.placement import Placed, find_replicas, is_spread, keep_apart, remove_rules
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 SPREAD_S: Final = 120.0  # for PD to move the replicas into their zones

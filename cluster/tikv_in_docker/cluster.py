@@ -53,27 +53,27 @@ from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.cluster import TikvCluster
-from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
-from quorumquake.cluster.tikv.damaged_stores import DamagedStores
-from quorumquake.cluster.tikv.disk_size import disk_size
-from quorumquake.cluster.tikv.failpoints import StoreFailpoints
-from quorumquake.cluster.tikv.handovers import Handovers
-from quorumquake.cluster.tikv.labelled import in_zones_of, wait_for_spread
-from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec
+from quorumquake.cluster.tikv.faults.damaged_stores import DamagedStores
+from quorumquake.cluster.tikv.faults.failpoints import StoreFailpoints
+from quorumquake.cluster.tikv.faults.handovers import Handovers
+from quorumquake.cluster.tikv.faults.live_settings import StoreSettings
+from quorumquake.cluster.tikv.faults.membership import StoreMembership
+from quorumquake.cluster.tikv.faults.outages import TikvOutages
+from quorumquake.cluster.tikv.faults.raft_relay import RaftRelay
+from quorumquake.cluster.tikv.faults.region_orders import PdOrders
 from quorumquake.cluster.tikv.leaks import StoreHoldings
-from quorumquake.cluster.tikv.leases import why_no_drift
-from quorumquake.cluster.tikv.live_settings import StoreSettings
-from quorumquake.cluster.tikv.membership import StoreMembership
-from quorumquake.cluster.tikv.outages import TikvOutages
+from quorumquake.cluster.tikv.pd.labels import in_zones_of, wait_for_spread
 from quorumquake.cluster.tikv.preload import Preloader
-from quorumquake.cluster.tikv.raft_relay import RaftRelay
-from quorumquake.cluster.tikv.refused_settings import refusal_in
-from quorumquake.cluster.tikv.region_orders import PdOrders
-from quorumquake.cluster.tikv.spare_stores import why_irreplaceable, why_no_placement
-from quorumquake.cluster.tikv.stop_timeout import stop_timeout_s
-from quorumquake.cluster.tikv.store_setup import RunNeeds
+from quorumquake.cluster.tikv.settings.disk_size import disk_size
+from quorumquake.cluster.tikv.settings.leases import why_no_drift
+from quorumquake.cluster.tikv.settings.refused import refusal_in
+from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
+from quorumquake.cluster.tikv.setup.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec
+from quorumquake.cluster.tikv.setup.spare_stores import why_irreplaceable, why_no_placement
+from quorumquake.cluster.tikv.setup.stop_timeout import stop_timeout_s
+from quorumquake.cluster.tikv.setup.store import RunNeeds
+from quorumquake.cluster.tikv.setup.versions import check_tags, version_of_tikv
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
-from quorumquake.cluster.tikv.versions import check_tags, version_of_tikv
 from quorumquake.cluster.tikv.zones import ZonedCluster
 from quorumquake.cluster.tikv_in_docker.coverage import StoreCounters
 from quorumquake.cluster.tikv_in_docker.existing import layout_of

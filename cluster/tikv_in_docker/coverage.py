@@ -17,7 +17,7 @@ from quorumquake.cluster.hosts.docker.debug_images import files_written_by, open
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.docker.images import ensure_images
-from quorumquake.cluster.tikv.layout import FOLDER, PROGRAMS
+from quorumquake.cluster.tikv.setup.layout import FOLDER, PROGRAMS
 from quorumquake.harness.core.changed_code import ChangedCode, CounterFile, LineCounts
 from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import EnvironmentFailure

@@ -15,8 +15,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.tikv.layout import DATA
-from quorumquake.cluster.tikv.readiness import split_at, wait_for_leader, wait_until_ready
+from quorumquake.cluster.tikv.pd.readiness import split_at, wait_for_leader, wait_until_ready
+from quorumquake.cluster.tikv.setup.layout import DATA
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import all_of

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.hosts.host import MachineLimits
-from quorumquake.cluster.tikv.layout import ClusterLayout
-from quorumquake.cluster.tikv.versions import check_tags
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.versions import check_tags
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.library_facts import Library

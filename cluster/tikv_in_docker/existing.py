@@ -7,7 +7,7 @@ import contextlib
 import msgspec
 
 from quorumquake.cluster.hosts.docker.objects import FoundCluster
-from quorumquake.cluster.tikv.layout import ClusterLayout, NodeSpec
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout, NodeSpec
 from quorumquake.harness.config.docker_options import DockerOptions
 
 

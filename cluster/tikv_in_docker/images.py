@@ -12,7 +12,7 @@ from quorumquake.cluster.hosts.docker.binary_image import digest_of, ensure_imag
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import ensure_images, image_id
 from quorumquake.cluster.hosts.docker.local_images import hold_tag
-from quorumquake.cluster.tikv.layout import PROGRAMS
+from quorumquake.cluster.tikv.setup.layout import PROGRAMS
 from quorumquake.harness.config.image_names import LOCAL_TAG
 
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.tikv.data_archive import ArchiveWriter
-from quorumquake.cluster.tikv.layout import DATA
+from quorumquake.cluster.tikv.setup.layout import DATA
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.kept_data import KeptData, KeptNode

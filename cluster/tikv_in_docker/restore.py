@@ -21,10 +21,10 @@ from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.docker.objects import SubnetInUse
 from quorumquake.cluster.tikv.data_archive import data_stream, verify_archives
-from quorumquake.cluster.tikv.layout import CONFIG, ClusterLayout, NodeSpec, layer_named
-from quorumquake.cluster.tikv.pd_api import until_pd
-from quorumquake.cluster.tikv.readiness import wait_for_leader
-from quorumquake.cluster.tikv.settings import laid_over
+from quorumquake.cluster.tikv.pd.api import until_pd
+from quorumquake.cluster.tikv.pd.readiness import wait_for_leader
+from quorumquake.cluster.tikv.settings.values import laid_over
+from quorumquake.cluster.tikv.setup.layout import CONFIG, ClusterLayout, NodeSpec, layer_named
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.config.deployment import Sites
 from quorumquake.harness.config.given_options import docker_options

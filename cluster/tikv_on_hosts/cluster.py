@@ -16,11 +16,11 @@ from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
 from quorumquake.cluster.tikv.drill import TikvLookout
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.meter import StoreMeter
-from quorumquake.cluster.tikv.pd_api import PdApi
-from quorumquake.cluster.tikv.pd_operations import PdFaults
+from quorumquake.cluster.tikv.pd.api import PdApi
+from quorumquake.cluster.tikv.pd.operations import PdFaults
+from quorumquake.cluster.tikv.pd.scoped import ScopedPdApi
 from quorumquake.cluster.tikv.profile import TikvProfile
-from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
+from quorumquake.cluster.tikv.status.meter import StoreMeter
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.server_exits import ServerExit
 

@@ -25,7 +25,7 @@ from quorumquake.cluster.hosts.pods.job import OWN_POD, OWN_UID, require_rights,
 from quorumquake.cluster.hosts.pods.servers import PodInventory
 from quorumquake.cluster.tikv.access import MOUNTED, Access
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.pd_api import PdError
+from quorumquake.cluster.tikv.pd.api import PdError
 from quorumquake.cluster.tikv_on_hosts.cluster import ClusterWithHosts
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError

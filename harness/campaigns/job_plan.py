@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 from quorumquake.cluster.hosts.docker.capacity import Capacity
 from quorumquake.cluster.hosts.docker.memory_plan import PUBLISHED_DEBUG_INFO, MemoryNeed
-from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.cluster.tikv.preload_room import PER_REPLICA, with_regions
+from quorumquake.cluster.tikv.setup.layout import replicas_of
 from quorumquake.harness.config.given_options import RESERVED_ADDRESSES
 from quorumquake.harness.config.option_types import AUTO_JOBS, MOST_JOBS
 from quorumquake.harness.config.options import SERVERS, RunSpec

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.cluster.tikv.layout import replicas_of
+from quorumquake.cluster.tikv.setup.layout import replicas_of
 from quorumquake.harness.campaigns.batch import cluster_words, publish, run_trials
 from quorumquake.harness.campaigns.fuzz.tally import TRACES
 from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial

@@ -193,7 +193,7 @@ def _images(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Iter
 def _docker_disk(engine: Engine, *, is_local: bool) -> Diagnosis:
     """Measure the disk on which the stores will keep their data."""
     from quorumquake.cluster.hosts.docker import remote  # noqa: PLC0415
-    from quorumquake.cluster.tikv.disk_size import is_low_space  # noqa: PLC0415
+    from quorumquake.cluster.tikv.settings.disk_size import is_low_space  # noqa: PLC0415
 
     subject = "docker's disk"
     folder = engine.info.get("DockerRootDir", "")
@@ -215,7 +215,7 @@ def _docker_disk(engine: Engine, *, is_local: bool) -> Diagnosis:
 def _docker_memory(engine: Engine, typed: Mapping[str, Any], *, is_local: bool) -> Diagnosis:
     """Compare the free memory with what the nodes of a deep run need. It pulls and derives no image."""
     from quorumquake.cluster.hosts.docker import debug_images, free_memory, memory_plan  # noqa: PLC0415
-    from quorumquake.cluster.tikv.layout import PROGRAMS  # noqa: PLC0415
+    from quorumquake.cluster.tikv.setup.layout import PROGRAMS  # noqa: PLC0415
 
     subject = "docker's memory"
     image = _image_of("kv-image", typed)

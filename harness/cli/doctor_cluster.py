@@ -11,8 +11,8 @@ from quorumquake.cluster.hosts.inventory.file import HostsFile, read_hosts
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import check_access, probe
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
-from quorumquake.cluster.tikv.pd_url import parse_pd_url
-from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
+from quorumquake.cluster.tikv.pd.scoped import ScopedPdApi
+from quorumquake.cluster.tikv.pd.url import parse_pd_url
 from quorumquake.harness.config.options import ACCESS
 from quorumquake.harness.core.errors import EnvironmentFailure
 

@@ -10,8 +10,8 @@ from typing import Any
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import architecture_of, run_once
 from quorumquake.cluster.hosts.docker.objects import new_name
-from quorumquake.cluster.tikv.layout import PROGRAMS
-from quorumquake.cluster.tikv.versions import ProgramVersion
+from quorumquake.cluster.tikv.setup.layout import PROGRAMS
+from quorumquake.cluster.tikv.setup.versions import ProgramVersion
 from quorumquake.harness.cli.diagnosis import Diagnosis, Note
 from quorumquake.harness.config.image_names import split_image
 from quorumquake.harness.core.errors import EnvironmentFailure

@@ -17,9 +17,9 @@ from quorumquake.cluster.hosts.inventory.file import DOCKER, SSH_URL, HostsFile,
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import check_access
-from quorumquake.cluster.tikv.pd_api import PdError
-from quorumquake.cluster.tikv.pd_url import parse_pd_url
-from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
+from quorumquake.cluster.tikv.pd.api import PdError
+from quorumquake.cluster.tikv.pd.scoped import ScopedPdApi
+from quorumquake.cluster.tikv.pd.url import parse_pd_url
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.reports.console import say, show
 

@@ -28,7 +28,7 @@ class StoreLimits(Feature):
     @contextlib.asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
         from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
-        from quorumquake.cluster.tikv.store_setup import ONE_REPLICA  # noqa: PLC0415
+        from quorumquake.cluster.tikv.setup.store import ONE_REPLICA  # noqa: PLC0415
 
         described = self.run.cluster.describe()
         if store := releases.older_store(described, releases.OLDEST):

@@ -20,10 +20,10 @@ from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import ONLY_RAW_KEYS
 from quorumquake.cluster.tikv.clients.library import require_access
-from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.layout import replicas_of
-from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup
+from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
+from quorumquake.cluster.tikv.setup.layout import replicas_of
+from quorumquake.cluster.tikv.setup.store import RunNeeds, StoreSetup
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.option_table import RUNNING
 from quorumquake.harness.config.option_types import MIXED, NONE

@@ -9,8 +9,8 @@ import msgspec
 
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.api.facilities import UserHosts, facilities_of
-from quorumquake.cluster.tikv.layout import replicas_of
-from quorumquake.cluster.tikv.store_labels import why_not_replaced
+from quorumquake.cluster.tikv.setup.layout import replicas_of
+from quorumquake.cluster.tikv.setup.store_labels import why_not_replaced
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError

@@ -9,7 +9,7 @@ import msgspec
 
 from quorumquake.cluster.api import RELAY_RAFT, Capability, Cluster
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
-from quorumquake.cluster.tikv.layout import replicas_of
+from quorumquake.cluster.tikv.setup.layout import replicas_of
 from quorumquake.harness.config.fault_choice import MINUS, FaultChoice
 from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import UsageError

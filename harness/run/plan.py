@@ -18,7 +18,6 @@ from quorumquake.checkers.models import require_known
 from quorumquake.checkers.run.coverage import modes_missed
 from quorumquake.cluster.api import Capability, Cluster
 from quorumquake.cluster.api.facilities import facilities_of
-from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import (
     CLIENT_GO,
@@ -26,6 +25,7 @@ from quorumquake.cluster.tikv.clients.library import (
     describe_library,
     require_access,
 )
+from quorumquake.cluster.tikv.settings import pipelining
 from quorumquake.harness.check.verdicts import require_models
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import read_options, use_replacements

@@ -8,19 +8,19 @@ from collections.abc import Mapping
 from typing import Any
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
-from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
-from quorumquake.cluster.tikv.layout import MAX_REPLICAS, plain_settings, replicas_of, store_layers
-from quorumquake.cluster.tikv.machine_share import Machine
-from quorumquake.cluster.tikv.setting_types import require_types
-from quorumquake.cluster.tikv.settings import laid_over, table_with, value_at
-from quorumquake.cluster.tikv.store_labels import (
+from quorumquake.cluster.tikv.settings.machine_share import Machine
+from quorumquake.cluster.tikv.settings.types import require_types
+from quorumquake.cluster.tikv.settings.values import laid_over, table_with, value_at
+from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
+from quorumquake.cluster.tikv.setup.layout import MAX_REPLICAS, plain_settings, replicas_of, store_layers
+from quorumquake.cluster.tikv.setup.store import RunNeeds
+from quorumquake.cluster.tikv.setup.store_labels import (
     location_keys,
     own_labels,
     require_placement,
     usual_labels,
     zones_of,
 )
-from quorumquake.cluster.tikv.store_setup import RunNeeds
 from quorumquake.cluster.tikv.topology.resize import resize
 from quorumquake.cluster.tikv.topology.sites import WantedSites, sites_of, wanted_sites
 from quorumquake.harness.config.deployment import Deployment, Labels, Server

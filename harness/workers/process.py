@@ -28,7 +28,7 @@ from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, SENDING_PROCESS
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.tikv.access_check import probe, read_one_key
 from quorumquake.cluster.tikv.clients.library import Openers, OpenStore, divided_openers, store_opener
-from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, QuorumquakeError
 from quorumquake.harness.core.interfaces import Client, Workload
 from quorumquake.harness.core.interpreter import UNRECORDABLE, GuardedClient, unrecordable

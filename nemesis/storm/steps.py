@@ -22,7 +22,7 @@ _ROLES: Final[dict[str, tuple[Role | None, ...]]] = {
     "swap": ("learner", "voter"),
 }  # that the stores of such a step get
 _PROPOSAL_S: Final = 0.5  # until a leader has proposed what PD has ordered
-# With ``cluster/tikv/storm_settings.py``, a leader discards entries that a follower lacks after so many, and this time.
+# With ``cluster/tikv/settings/storm.py``, a leader discards entries that a follower lacks after so many, and this time.
 _TRUNCATING_WRITES: Final = 13
 _TRUNCATION_S: Final = 1.0
 _BURST: Final = 2 * _TRUNCATING_WRITES

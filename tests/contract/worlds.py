@@ -18,10 +18,10 @@ from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError
-from quorumquake.cluster.tikv.pd_operations import PdFaults
-from quorumquake.cluster.tikv.pd_url import parse_pd_url
-from quorumquake.cluster.tikv.readiness import split_at
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError
+from quorumquake.cluster.tikv.pd.operations import PdFaults
+from quorumquake.cluster.tikv.pd.readiness import split_at
+from quorumquake.cluster.tikv.pd.url import parse_pd_url
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.support.sql.fixtures import on_database

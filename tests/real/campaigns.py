@@ -9,7 +9,7 @@ import zipfile
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from quorumquake.cluster.tikv.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
 from tests.real.servers import LIMIT_S, USUAL, disks, go, local_engine, second_version

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import time
 
-from quorumquake.cluster.tikv.layout import config_of
+from quorumquake.cluster.tikv.setup.layout import config_of
 from tests.real.servers import USUAL
 from tests.support.hosts.compose import PD, compose_command, project, tikv_services
 

@@ -23,9 +23,9 @@ from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.netns import is_privileged
 from quorumquake.cluster.tikv.clients.client_rust import build as rust_build
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO, prepare_library
-from quorumquake.cluster.tikv.layout import PROGRAMS, ClusterLayout
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older, release_name
-from quorumquake.cluster.tikv.versions import check_tags, read_versions
+from quorumquake.cluster.tikv.setup.layout import PROGRAMS, ClusterLayout
+from quorumquake.cluster.tikv.setup.versions import check_tags, read_versions
 from quorumquake.harness.config.given_options import docker_options
 
 ROOT = Path(__file__).parents[2]

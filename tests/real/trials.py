@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from quorumquake.cluster.tikv.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Results

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.incidents.coincidences import fault_sentence
 from quorumquake.checkers.incidents.node_names import node_names
-from quorumquake.cluster.tikv.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
 from quorumquake.harness.campaigns.rounds.summary import summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally

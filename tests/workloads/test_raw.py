@@ -13,8 +13,8 @@ from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.api.raw import RawAnswer
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import probe
-from quorumquake.cluster.tikv.layout import config_of
-from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.tikv.pd.api import PdApi
+from quorumquake.cluster.tikv.setup.layout import config_of
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op

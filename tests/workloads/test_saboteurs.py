@@ -10,7 +10,7 @@ import pytest
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.cluster.tikv.placement import Placed
+from quorumquake.cluster.tikv.pd.placement import Placed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.live import record_run

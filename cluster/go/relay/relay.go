@@ -1,8 +1,8 @@
 // Package relay stands between the stores of a cluster, records their messages, and loses or holds single ones.
 //
 // Each store takes the relay for its HTTP proxy, so all its gRPC calls to other stores arrive here. The harness
-// (cluster/tikv/raft_relay.py) makes every socket inside the network of the sending store. So partitions and other
-// faults of the network act as they do without the relay.
+// (cluster/tikv/faults/raft_relay.py) makes every socket inside the network of the sending store. So partitions and
+// other faults of the network act as they do without the relay.
 package relay
 
 import (

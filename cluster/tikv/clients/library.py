@@ -21,7 +21,7 @@ from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.clients.client_rust import build as rust_build
 from quorumquake.cluster.tikv.clients.driver.process import ask_hello
 from quorumquake.cluster.tikv.clients.tap.store import WatchedGoStores, WatchedStores
-from quorumquake.cluster.tikv.pd_url import parse_pd_url
+from quorumquake.cluster.tikv.pd.url import parse_pd_url
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.library_facts import ANYTHING, Library, LibraryFacts
 from quorumquake.harness.config.options import CLIENT

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorumquake.cluster.tikv.settings import value_at
+from quorumquake.cluster.tikv.settings.values import value_at
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.yaml_file import as_settings, of_type, part
 from quorumquake.harness.config.deployment import Server

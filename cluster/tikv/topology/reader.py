@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.tikv.auto_sync import has_mode, settings_in
-from quorumquake.cluster.tikv.fitted_settings import Fitted, fit_settings
-from quorumquake.cluster.tikv.setting_types import require_types, without_quotes
-from quorumquake.cluster.tikv.settings import each_setting, laid_over
+from quorumquake.cluster.tikv.settings.auto_sync import has_mode, settings_in
+from quorumquake.cluster.tikv.settings.types import require_types, without_quotes
+from quorumquake.cluster.tikv.settings.values import each_setting, laid_over
+from quorumquake.cluster.tikv.setup.fitted_settings import Fitted, fit_settings
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.manifest import read_manifest
 from quorumquake.cluster.tikv.topology.tiup import is_tiup, read_tiup

@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from quorumquake.cluster.api.raft import USUAL_REPLICAS
-from quorumquake.cluster.tikv.auto_sync import voters_in
-from quorumquake.cluster.tikv.layout import MAX_REPLICAS
-from quorumquake.cluster.tikv.locations import distance, domain_of, location_of
-from quorumquake.cluster.tikv.machine_share import Machine, Share, shrunk
-from quorumquake.cluster.tikv.settings import as_lines, each_setting, laid_over, table_with, value_at
-from quorumquake.cluster.tikv.store_labels import labels_beside, location_keys
+from quorumquake.cluster.tikv.pd.locations import distance, domain_of, location_of
+from quorumquake.cluster.tikv.settings.auto_sync import voters_in
+from quorumquake.cluster.tikv.settings.machine_share import Machine, Share, shrunk
+from quorumquake.cluster.tikv.settings.values import as_lines, each_setting, laid_over, table_with, value_at
+from quorumquake.cluster.tikv.setup.layout import MAX_REPLICAS
+from quorumquake.cluster.tikv.setup.store_labels import labels_beside, location_keys
 from quorumquake.cluster.tikv.topology.sites import WantedSites
 from quorumquake.harness.config.deployment import Deployment, Server
 from quorumquake.harness.config.docker_options import MOST_MEMBERS

@@ -7,9 +7,9 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.tikv import auto_sync
-from quorumquake.cluster.tikv.setting_types import require_types
-from quorumquake.cluster.tikv.settings import Table, table_with
+from quorumquake.cluster.tikv.settings import auto_sync
+from quorumquake.cluster.tikv.settings.types import require_types
+from quorumquake.cluster.tikv.settings.values import Table, table_with
 from quorumquake.harness.config.deployment import Deployment, Labels, Server, Sites
 from quorumquake.harness.config.docker_options import MOST_REPLICAS
 from quorumquake.harness.config.toml_file import toml_value

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorumquake.cluster.tikv.settings import each_setting, laid_over
+from quorumquake.cluster.tikv.settings.values import each_setting, laid_over
 from quorumquake.cluster.tikv.topology.described import Described
 from quorumquake.cluster.tikv.topology.yaml_file import as_settings, of_type, part
 from quorumquake.harness.config.deployment import Server

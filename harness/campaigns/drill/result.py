@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.tikv.settings import each_setting
+from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.parts import joined
 from quorumquake.harness.campaigns.drill.verdict import verdict_of_drill

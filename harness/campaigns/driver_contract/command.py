@@ -12,7 +12,7 @@ from quorumquake.cluster.tikv.access_check import probe
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError
 from quorumquake.cluster.tikv.releases import FAIR_LOCKS_SINCE, MODES_SINCE, lacking
 from quorumquake.harness.campaigns.batch import announce_notes, cluster_words
 from quorumquake.harness.campaigns.driver_contract.dialogue import ContractTest

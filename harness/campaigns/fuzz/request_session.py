@@ -16,7 +16,7 @@ from quorumquake.checkers.requests.judge import OTHER_BUILD, broken_promise, vio
 from quorumquake.checkers.store.programs import CRASH
 from quorumquake.cluster.api import Cluster, OnStep, ignore_step
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until_pd
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
 from quorumquake.harness.campaigns.fuzz.crashes import CrashTrials
 from quorumquake.harness.campaigns.fuzz.lockstep import Lockstep, servers_of
 from quorumquake.harness.campaigns.fuzz.request_search import RequestSearch

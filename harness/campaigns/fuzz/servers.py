@@ -8,7 +8,7 @@ from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import client_version
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 

@@ -11,8 +11,8 @@ from typing import Any
 
 from msgspec import UNSET
 
-from quorumquake.cluster.tikv.layout import MAX_REPLICAS
-from quorumquake.cluster.tikv.settings import value_at
+from quorumquake.cluster.tikv.settings.values import value_at
+from quorumquake.cluster.tikv.setup.layout import MAX_REPLICAS
 from quorumquake.harness.campaigns.fuzz.command import run_fuzz
 from quorumquake.harness.campaigns.fuzz.session import MissingCallError
 from quorumquake.harness.campaigns.fuzz.tally import write_result

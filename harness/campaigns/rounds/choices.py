@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from quorumquake.cluster.tikv.release_notices import ignored_limits
 from quorumquake.cluster.tikv.releases import KEYSPACES_SINCE, MODES_SINCE, is_older, lacks
-from quorumquake.cluster.tikv.varied_settings import draw_settings
+from quorumquake.cluster.tikv.settings.varied import draw_settings
+from quorumquake.cluster.tikv.setup.release_notices import ignored_limits
 from quorumquake.harness.campaigns.rounds.ruled_out import WITH_REPLICAS, WITH_SETTINGS, WITH_STORE_SETTINGS
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER

@@ -11,9 +11,9 @@ import msgspec
 from quorumquake.cluster.api.facilities import notes_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import ensure_images, has_image, run_once
-from quorumquake.cluster.tikv.layout import replicas_of
 from quorumquake.cluster.tikv.releases import release_of
-from quorumquake.cluster.tikv.versions import version_of_tikv
+from quorumquake.cluster.tikv.setup.layout import replicas_of
+from quorumquake.cluster.tikv.setup.versions import version_of_tikv
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.coverage import find_changed_code
 from quorumquake.harness.campaigns.fuzz.lockstep import servers_of

@@ -10,8 +10,8 @@ def notes_on_timers(options: RunOptions) -> list[str]:
     """Return a sentence if the election timers of new servers prolong the failures."""
     if options.docker is None or options.failure_time_s:
         return []
-    from quorumquake.cluster.tikv.cluster_setup import ClusterSetup  # noqa: PLC0415 (a check loads nothing of TiKV)
-    from quorumquake.cluster.tikv.store_setup import RunNeeds  # noqa: PLC0415
+    from quorumquake.cluster.tikv.setup.cluster import ClusterSetup  # noqa: PLC0415 (a check loads nothing of TiKV)
+    from quorumquake.cluster.tikv.setup.store import RunNeeds  # noqa: PLC0415
 
     timers, usual = ClusterSetup(options.docker, RunNeeds()).failover_timers(), Timers()
     elections = {"TiKV": (timers.election_ms, usual.election_ms), "PD": (timers.pd_election_ms, usual.pd_election_ms)}

@@ -87,7 +87,7 @@ class StormRanges(RecordedCheck):
     def server_needs(options: RunOptions) -> ServerNeeds:
         if options.workload != STORM:
             return ServerNeeds()
-        from quorumquake.cluster.tikv.storm_settings import storm_settings  # noqa: PLC0415 (a check needs no cluster)
+        from quorumquake.cluster.tikv.settings.storm import storm_settings  # noqa: PLC0415 (a check needs no cluster)
 
         settings = partial(storm_settings, seed=options.seed if options.vary_settings else None)
         return ServerNeeds({"a storm needs these values instead of any others": settings})
@@ -106,7 +106,7 @@ class StormRanges(RecordedCheck):
                 raise UsageError(f"the step '{step.text}' needs {store} stores: add --kv {store}")
 
     def _replicas(self) -> int:
-        from quorumquake.cluster.tikv.layout import replicas_of  # noqa: PLC0415 (a check needs no cluster)
+        from quorumquake.cluster.tikv.setup.layout import replicas_of  # noqa: PLC0415 (a check needs no cluster)
 
         assert self.spec.docker is not None
         return replicas_of(self.spec.docker)

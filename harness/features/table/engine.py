@@ -11,7 +11,7 @@ from quorumquake.harness.core.table_keys import TABLE_END, TABLE_PREFIX
 from quorumquake.harness.core.time import MILLISECOND, Clock
 
 if TYPE_CHECKING:
-    from quorumquake.cluster.tikv.pd_api import PdApi
+    from quorumquake.cluster.tikv.pd.api import PdApi
 
 _WHOLE: Final = (TABLE_PREFIX, TABLE_END)
 _RULES: Final = 3  # the first one has the whole table
@@ -30,7 +30,7 @@ async def load_and_evict(api: PdApi, keys: Sequence[bytes], draw: Stream, clock:
 
     A store without the engine ignores the label. PD splits regions at the ends of a labelled range.
     """
-    from quorumquake.cluster.tikv.pd_api import PdError  # noqa: PLC0415 (a check imports no cluster)
+    from quorumquake.cluster.tikv.pd.api import PdError  # noqa: PLC0415 (a check imports no cluster)
 
     rule, loads = 0, True
     while True:

@@ -84,7 +84,7 @@ class TableReads(Feature):
 
     async def background_task(self, clock: Clock, origin_ns: int) -> None:
         from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check imports no cluster)
-        from quorumquake.cluster.tikv.pd_api import PdApi  # noqa: PLC0415
+        from quorumquake.cluster.tikv.pd.api import PdApi  # noqa: PLC0415
 
         api = PdApi(self.run.cluster.pd_addresses, access=Access.of(self.spec))
         try:

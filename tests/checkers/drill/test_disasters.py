@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from quorumquake.cluster.tikv.recovery_api import read_stages
+from quorumquake.cluster.tikv.pd.recovery import read_stages
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.reports.explorer.scene import Scene

@@ -14,7 +14,7 @@ from quorumquake.cluster.api.errors import BelowSafePoint, LostValue
 from quorumquake.cluster.api.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.api.store import ReadsReplicas, scans_reverse
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.tikv.pd.api import PdApi
 
 READS = ("get", "batch_get", "scan", "scan_reverse", "read_ahead", "read_replica")
 

@@ -10,10 +10,11 @@ import httpx
 import pytest
 
 from quorumquake.cluster.hosts.inventory.file import read_hosts
-from quorumquake.cluster.tikv import pd_operations, readiness
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.cluster.tikv.pd import operations as pd_operations
+from quorumquake.cluster.tikv.pd import readiness
 from quorumquake.cluster.tikv_on_hosts.cluster import ClusterWithHosts
 from quorumquake.harness.core.stored_keys import encode_key
 

@@ -13,11 +13,11 @@ import pytest
 from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.process_usage import usage_of
 from quorumquake.cluster.tikv import leaks as holdings
-from quorumquake.cluster.tikv.leak_timers import leak_timers_of
-from quorumquake.cluster.tikv.pd_api import PdRegion, Preloaded, StoreInfo
+from quorumquake.cluster.tikv.pd.api import PdRegion, Preloaded, StoreInfo
+from quorumquake.cluster.tikv.settings.leaks import leak_timers_of
 from quorumquake.harness.core.leaks import HOLDINGS
 
-IDLE = (Path(__file__).parent / "metrics/idle.txt").read_text()
+IDLE = (Path(__file__).parent / "status/metrics/idle.txt").read_text()
 REPLICAS = 'tikv_raftstore_region_count{type="region"}'
 UUID = "0f0e0d0c-0b0a-4908-8706-050403020100"
 REPLICA = {

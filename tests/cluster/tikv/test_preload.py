@@ -11,10 +11,10 @@ import pytest
 
 from quorumquake.cluster.api.stalls import Route
 from quorumquake.cluster.tikv.access import PRELOAD_START, Access
-from quorumquake.cluster.tikv.disk_size import disk_size
-from quorumquake.cluster.tikv.pd_api import PdApi, Preloaded
+from quorumquake.cluster.tikv.pd.api import PdApi, Preloaded
 from quorumquake.cluster.tikv.preload import ROW_BYTES, Census, border_of, files_of
 from quorumquake.cluster.tikv.preload_room import require_space
+from quorumquake.cluster.tikv.settings.disk_size import disk_size
 from quorumquake.harness.config.preload import Preload
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.stored_keys import encode_key

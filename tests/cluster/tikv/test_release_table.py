@@ -5,11 +5,11 @@ import tomllib
 import pytest
 
 from quorumquake.cluster.tikv import releases
-from quorumquake.cluster.tikv.layout import layer_named
-from quorumquake.cluster.tikv.outage_settings import STORE_DOWN_TIME
-from quorumquake.cluster.tikv.settings import each_setting
-from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup
-from quorumquake.cluster.tikv.varied_settings import HANG_TIMEOUT, draw_settings
+from quorumquake.cluster.tikv.settings.outages import STORE_DOWN_TIME
+from quorumquake.cluster.tikv.settings.values import each_setting
+from quorumquake.cluster.tikv.settings.varied import HANG_TIMEOUT, draw_settings
+from quorumquake.cluster.tikv.setup.layout import layer_named
+from quorumquake.cluster.tikv.setup.store import RunNeeds, StoreSetup
 from quorumquake.harness.config.given_options import docker_options
 from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.steps import KINDS

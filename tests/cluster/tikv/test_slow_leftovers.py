@@ -9,8 +9,8 @@ import pytest
 from quorumquake.cluster.api import evictions
 from quorumquake.cluster.api.drill import SeenStores
 from quorumquake.cluster.tikv import cluster as tikv_cluster
-from quorumquake.cluster.tikv import readiness
 from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.pd import readiness
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.cluster.tikv.test_borders import INSIDE, Pd
 

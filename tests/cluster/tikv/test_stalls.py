@@ -10,8 +10,8 @@ import pytest
 from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.stalls import probe_process
-from quorumquake.cluster.tikv.replica_state import read_replica_state
 from quorumquake.cluster.tikv.stalls import ProbedCluster, TikvProbes
+from quorumquake.cluster.tikv.status.replica_state import read_replica_state
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.probes import ReplicaState
 

@@ -12,10 +12,10 @@ from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv import upgrade as module
-from quorumquake.cluster.tikv.layout import ClusterLayout
-from quorumquake.cluster.tikv.pd_api import MemberInfo, PdRegion, Preloaded, StoreInfo
+from quorumquake.cluster.tikv.pd.api import MemberInfo, PdRegion, Preloaded, StoreInfo
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.versions import ProgramVersion
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
-from quorumquake.cluster.tikv.versions import ProgramVersion
 from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -231,7 +231,7 @@ def test_a_store_that_joins_is_not_older_than_all_others(monkeypatch, tags, expe
 
     monkeypatch.setattr(DockerHost, "create", nothing)
     monkeypatch.setattr(Server, "order", nothing)
-    monkeypatch.setattr("quorumquake.cluster.tikv.membership.wait_for_store", nothing)
+    monkeypatch.setattr("quorumquake.cluster.tikv.faults.membership.wait_for_store", nothing)
     cluster = tikv_in_docker.DockerCluster(None, ClusterLayout.of("fake", replace(OPTIONS, kv=2)), "existing")
     for name, tag in zip(("kv1", "kv2"), tags, strict=True):
         cluster.hosts[name].image = f"kv:{tag}"

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
-from quorumquake.cluster.tikv.store_setup import RunNeeds
-from quorumquake.cluster.tikv.two_sites import rules_of
+from quorumquake.cluster.tikv.pd.two_sites import rules_of
+from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
+from quorumquake.cluster.tikv.setup.store import RunNeeds
 from quorumquake.harness.campaigns.drill.parts import joined
 from quorumquake.harness.campaigns.drill.plan import PlannedDrill
 from quorumquake.harness.campaigns.rounds.order import RoundOrder

@@ -11,7 +11,7 @@ from itertools import islice
 import pytest
 
 from quorumquake.checkers.store.programs import Violation
-from quorumquake.cluster.tikv.varied_settings import draw_settings
+from quorumquake.cluster.tikv.settings.varied import draw_settings
 from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.campaigns.loop import carry_out
 from quorumquake.harness.campaigns.rounds.choices import usual_nemeses

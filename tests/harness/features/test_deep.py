@@ -9,7 +9,7 @@ import pytest
 
 from quorumquake.cluster.api.errors import LostValue
 from quorumquake.cluster.sim.mvcc import Mvcc
-from quorumquake.cluster.tikv.layout import config_of
+from quorumquake.cluster.tikv.setup.layout import config_of
 from quorumquake.harness.campaigns.gate import GateFile, _runs
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.errors import UsageError

@@ -10,7 +10,7 @@ from quorumquake.checkers.progress.checker import UNJUDGED
 from quorumquake.cluster.api.stalls import Answer, MetLock, SafeTs
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.stalls import SimProbes
-from quorumquake.cluster.tikv.timers import timers_of
+from quorumquake.cluster.tikv.settings.timers import timers_of
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.features.settling.feature import Settling

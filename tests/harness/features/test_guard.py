@@ -44,7 +44,7 @@ ALLOWED = {
     "harness/run/scenario.py": ["upgrade-to"],  # refuses it on a cluster that cannot upgrade
     "cluster/tikv/topology/resize.py": ["deep"],  # the spare store, which only the topology can count
     # These load or list the files of settings, all in the same way.
-    "cluster/tikv/layout.py": ["deep", "kv_layers"],
+    "cluster/tikv/setup/layout.py": ["deep", "kv_layers"],
     "cluster/tikv_in_docker/cluster.py": ["kv_layers"],
 }
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorumquake.cluster.api.facilities import Facilities, facilities_of
-from quorumquake.cluster.tikv.raft_relay import RaftRelay
+from quorumquake.cluster.tikv.faults.raft_relay import RaftRelay
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import RealClock
 from quorumquake.harness.features import message_recording

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.cluster.tikv.layout import config_of
+from quorumquake.cluster.tikv.setup.layout import config_of
 from quorumquake.harness.campaigns.gate import read_gate
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.stored_run import read_results, read_spec

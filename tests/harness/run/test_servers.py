@@ -14,8 +14,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.cluster.api.facilities import notes_of
-from quorumquake.cluster.tikv.machine_share import Machine, is_pool
-from quorumquake.cluster.tikv.settings import each_setting
+from quorumquake.cluster.tikv.settings.machine_share import Machine, is_pool
+from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.cluster.tikv.topology.resize import resize
 from quorumquake.harness.campaigns import gate, past_bugs
 from quorumquake.harness.config.deployment import Deployment, Server

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.tikv.cluster_setup import ClusterSetup
-from quorumquake.cluster.tikv.machine_share import Machine
-from quorumquake.cluster.tikv.store_setup import RunNeeds
-from quorumquake.cluster.tikv.two_sites import rules_of
+from quorumquake.cluster.tikv.pd.two_sites import rules_of
+from quorumquake.cluster.tikv.settings.machine_share import Machine
+from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
+from quorumquake.cluster.tikv.setup.store import RunNeeds
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.features.drill.slow_timers import notes_on_timers
 from quorumquake.harness.run.plan import make_spec, plan_run

@@ -7,9 +7,9 @@ import pytest
 import yaml
 
 from quorumquake.cluster.api.facilities import notes_of
-from quorumquake.cluster.tikv.leases import milliseconds
-from quorumquake.cluster.tikv.machine_share import Machine
-from quorumquake.cluster.tikv.settings import each_setting
+from quorumquake.cluster.tikv.settings.leases import milliseconds
+from quorumquake.cluster.tikv.settings.machine_share import Machine
+from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.run.clusters import without_engine

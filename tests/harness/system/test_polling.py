@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from quorumquake.cluster.tikv.pd_api import PdError, until_pd
+from quorumquake.cluster.tikv.pd.api import PdError, until_pd
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.system.aio import retry, until, until_true
 

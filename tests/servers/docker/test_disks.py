@@ -15,7 +15,7 @@ import pytest
 
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import ROOT
-from quorumquake.cluster.tikv.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.check.stored_run import read_description
 from quorumquake.harness.config.given_options import docker_options

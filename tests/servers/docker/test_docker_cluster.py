@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import HEAL_ALL

@@ -30,7 +30,7 @@ from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, 
 from quorumquake.cluster.hosts.docker.objects import create_network, find_cluster, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import own_identity
 from quorumquake.cluster.linux.netns import is_privileged
-from quorumquake.cluster.tikv.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.config.docker_options import DockerOptions

@@ -19,12 +19,12 @@ import pytest
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.hosts.docker import locality
 from quorumquake.cluster.hosts.docker.engine import Engine
-from quorumquake.cluster.tikv import readiness
 from quorumquake.cluster.tikv.access_check import probe
 from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
-from quorumquake.cluster.tikv.layout import config_of
-from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.tikv.pd import readiness
+from quorumquake.cluster.tikv.pd.api import PdApi
+from quorumquake.cluster.tikv.setup.layout import config_of
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.cli.doctor import doctor, examine
 from quorumquake.harness.config.docker_options import DockerOptions

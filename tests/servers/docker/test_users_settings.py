@@ -6,7 +6,7 @@ from pathlib import Path
 from quorumquake.harness.core.errors import ExitCode
 from tests.support.docker.shell import SMALLEST
 
-CASES = Path(__file__).parents[2] / "cluster" / "tikv" / "users_settings"
+CASES = Path(__file__).parents[2] / "cluster" / "tikv" / "setup" / "users_settings"
 
 
 def test_a_run_with_the_paths_and_addresses_of_another_deployment(shell):

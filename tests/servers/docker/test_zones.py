@@ -6,7 +6,7 @@ import json
 import time
 from pathlib import Path
 
-from quorumquake.cluster.tikv.pd_api import until_pd
+from quorumquake.cluster.tikv.pd.api import until_pd
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.core.errors import UsageError
 from tests.cluster.linux.namespaces import delay_processes, require

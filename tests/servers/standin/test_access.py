@@ -13,8 +13,8 @@ import pytest
 import quorumquake as qq
 from quorumquake.cluster.tikv import access_check
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.cluster.tikv.pd_api import PdApi
-from quorumquake.cluster.tikv.readiness import split_at
+from quorumquake.cluster.tikv.pd.api import PdApi
+from quorumquake.cluster.tikv.pd.readiness import split_at
 from quorumquake.harness.cli.doctor_cluster import try_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.stored_keys import encode_key

@@ -28,7 +28,7 @@ from quorumquake.cluster.api.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.tikv.clients.client_go.store import GoStore
 from quorumquake.cluster.tikv.clients.driver.protocol import CALL_TIMEOUT_S
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.system.aio import until_true
 from quorumquake.workloads.parts import payment_client

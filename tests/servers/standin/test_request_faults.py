@@ -15,7 +15,7 @@ from quorumquake.cluster.api.requests import SENDING_PROCESS
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.clients.tap.store import WatchedStores
-from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.tikv.pd.api import PdApi
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("standin")]
 

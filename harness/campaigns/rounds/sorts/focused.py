@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.cluster.tikv.varied_settings import LOG_LIMIT, LONG_LOG, SHORT_LOG
+from quorumquake.cluster.tikv.settings.varied import LOG_LIMIT, LONG_LOG, SHORT_LOG
 from quorumquake.harness.campaigns.rounds.choices import Choices, draw_seed, draw_values, open_options, too_new_modes
 from quorumquake.harness.campaigns.rounds.deep_run import DeepRun
 from quorumquake.harness.campaigns.rounds.ruled_out import WITH_SETTINGS

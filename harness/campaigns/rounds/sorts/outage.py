@@ -8,10 +8,10 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from quorumquake.cluster.tikv.layout import plain_settings
 from quorumquake.cluster.tikv.releases import lacks
-from quorumquake.cluster.tikv.settings import Table, value_at
-from quorumquake.cluster.tikv.varied_settings import ENDS_SOON, HANG_TIMEOUT, NEVER_ENDS
+from quorumquake.cluster.tikv.settings.values import Table, value_at
+from quorumquake.cluster.tikv.settings.varied import ENDS_SOON, HANG_TIMEOUT, NEVER_ENDS
+from quorumquake.cluster.tikv.setup.layout import plain_settings
 from quorumquake.harness.campaigns.rounds.choices import BANK, WORKLOADS, beyond_driver, draw_options, draw_seed
 from quorumquake.harness.campaigns.rounds.deep_run import DeepRun
 from quorumquake.harness.campaigns.rounds.order import RoundOrder

@@ -13,9 +13,9 @@ from typing import Final, Literal
 from quorumquake.cluster.tikv.access import PRELOAD_START
 from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls
-from quorumquake.cluster.tikv.pd_api import PdError, PdRegion, until_pd
-from quorumquake.cluster.tikv.recovery_api import RECOVERY_TIMEOUT_S, RecoveryApi
-from quorumquake.cluster.tikv.two_sites import members_among, rules_of_survivors, stores_among
+from quorumquake.cluster.tikv.pd.api import PdError, PdRegion, until_pd
+from quorumquake.cluster.tikv.pd.recovery import RECOVERY_TIMEOUT_S, RecoveryApi
+from quorumquake.cluster.tikv.pd.two_sites import members_among, rules_of_survivors, stores_among
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster
 from quorumquake.harness.config.deployment import Sites

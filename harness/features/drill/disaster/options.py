@@ -56,7 +56,7 @@ def notes(spec: RunOptions) -> list[str]:
     """Return the sites of the cluster and their placement rules, for the user."""
     if not spec.docker or not (sites := spec.docker.sites):
         return []
-    from quorumquake.cluster.tikv.two_sites import rules_of  # noqa: PLC0415 (a check loads nothing of TiKV)
+    from quorumquake.cluster.tikv.pd.two_sites import rules_of  # noqa: PLC0415 (a check loads nothing of TiKV)
 
     settings = sites.settings
     nodes = f"{listed(sites.first)} in {settings['primary']}; {listed(sites.second)} in {settings['dr']}"

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, cast
 
 from quorumquake.cluster.tikv.cluster import TikvCluster
-from quorumquake.cluster.tikv.pd_api import PdError, PdRegion
+from quorumquake.cluster.tikv.pd.api import PdError, PdRegion
 from quorumquake.harness.core.disasters import LINKS, PreludeStep
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.text import count

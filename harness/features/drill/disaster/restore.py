@@ -8,8 +8,8 @@ from functools import partial
 from typing import Final, NoReturn
 
 from quorumquake.cluster.api.facilities import facilities_of
-from quorumquake.cluster.tikv.pd_api import PdError
-from quorumquake.cluster.tikv.recovery_api import RecoveryApi
+from quorumquake.cluster.tikv.pd.api import PdError
+from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
 from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.feature import Run

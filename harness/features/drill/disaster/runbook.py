@@ -8,7 +8,7 @@ from typing import Any
 
 from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls
-from quorumquake.cluster.tikv.pd_api import PdError
+from quorumquake.cluster.tikv.pd.api import PdError
 from quorumquake.harness.core.disaster_record import Done
 from quorumquake.harness.core.drill_record import Entry
 from quorumquake.harness.core.errors import EnvironmentFailure

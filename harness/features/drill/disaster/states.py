@@ -7,8 +7,8 @@ import contextlib
 from collections.abc import Callable
 from typing import Final, NoReturn
 
-from quorumquake.cluster.tikv.pd_api import PdError
-from quorumquake.cluster.tikv.recovery_api import RecoveryApi
+from quorumquake.cluster.tikv.pd.api import PdError
+from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
 from quorumquake.harness.core.disaster_record import State
 from quorumquake.harness.core.drill_record import Entry
 from quorumquake.harness.core.time import Clock

@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import pause_archive
-from quorumquake.cluster.tikv.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.harness.config.given_options import docker_options, read_options
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError

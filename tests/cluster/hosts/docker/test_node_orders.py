@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import docker.errors
 import pytest
 
-from quorumquake.cluster.tikv.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import cluster as module
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.config.docker_options import DockerOptions

@@ -10,7 +10,7 @@ import pytest
 from quorumquake.cluster.hosts import exits, servers
 from quorumquake.cluster.hosts.docker.engine import NODE
 from quorumquake.cluster.hosts.servers import Server
-from quorumquake.cluster.tikv.layout import ClusterLayout
+from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure

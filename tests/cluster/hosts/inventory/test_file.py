@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.hosts.inventory.file import HostsFile, hosts_text, read_hosts
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.cluster.tikv.pd_operations import PdFaults
-from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
+from quorumquake.cluster.tikv.pd.operations import PdFaults
+from quorumquake.cluster.tikv.pd.scoped import ScopedPdApi
 from quorumquake.harness.check.stored_run import read_spec, write_spec
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -193,7 +193,7 @@ def test_tiflash_and_tombstones_are_no_nodes_and_a_store_that_is_down_degrades_t
     api = scoped_api(monkeypatch, {"/stores": {"stores": [{"store": each} for each in stores]}})
     (found,) = asyncio.run(api.servers())
     assert (found.unit, found.ports, found.logs) == ("tikv-20160.service", (20160, 20180), ())
-    monkeypatch.setattr("quorumquake.cluster.tikv.scoped_pd.SETTLE_S", 0.01)
+    monkeypatch.setattr("quorumquake.cluster.tikv.pd.scoped.SETTLE_S", 0.01)
     with pytest.raises(EnvironmentFailure, match="degraded: the store a:20160 is Down"):
         asyncio.run(api.require_sound())
 

@@ -10,14 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.tikv import access_check, meter
+from quorumquake.cluster.tikv import access_check
+from quorumquake.cluster.tikv.status import meter
 from quorumquake.harness.cli.doctor_cluster import try_cluster
 from quorumquake.harness.config.options import ACCESS
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.run.plan import make_spec, plan_run
 from tests.support.standin.certificates import Authority
 
-METRICS = (Path(__file__).parents[3] / "cluster/tikv/metrics/deep.txt").read_text()
+METRICS = (Path(__file__).parents[3] / "cluster/tikv/status/metrics/deep.txt").read_text()
 
 
 @pytest.fixture(autouse=True)

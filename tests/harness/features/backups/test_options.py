@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorumquake.cluster.tikv.store_setup import StoreSetup
+from quorumquake.cluster.tikv.setup.store import StoreSetup
 from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.rounds.choices import RAW, possible_workloads

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorumquake.cluster.tikv.access import PLAIN, PRELOAD_START
-from quorumquake.cluster.tikv.recovery_api import RecoveryApi
+from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
 from quorumquake.harness.features.drill.disaster import forced
 from quorumquake.harness.features.drill.disaster.runbook import Runbook
 

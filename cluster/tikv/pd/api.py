@@ -1,0 +1,551 @@
+"""PD's HTTP API (v1): who leads, where regions are, and orders to move, split and merge them.
+
+Methods take keys as clients know them. PD stores keys as TiKV sorts them, after the prefix of their keyspace
+(``PdApi.encode``), and the bounds of a ``PdRegion`` are in that form. Raw keys outside a keyspace stay as they are.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+import ssl
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final, Literal, TypeVar
+from urllib.parse import quote
+
+import httpx
+import msgspec
+
+from quorumquake.cluster.tikv.access import PLAIN, Access
+from quorumquake.cluster.tikv.pd.locations import Location, distance, location_of
+from quorumquake.cluster.tikv.settings.disk_size import is_low_space
+from quorumquake.harness.core.sizes import parse_size
+from quorumquake.harness.core.stored_keys import encode_key
+from quorumquake.harness.system.aio import until
+
+T = TypeVar("T")
+
+_OWN_SAFE_POINT: Final = ("keyspace_level", "keyspace_level_gc", "v2")  # in a keyspace's config, by version of PD
+_REFUSED_ORDER: Final = re.compile("failed to add operator|has abnormal peer|operator not found")
+_MOST_REGIONS: Final = 10_000
+_EVICT: Final = "evict-leader-scheduler"
+
+
+class PdError(Exception):
+    """No PD member gave a good answer. The text contains the answer of each."""
+
+
+class PdRegion(msgspec.Struct, frozen=True):
+    """A region as PD knows it.
+
+    Attributes:
+        start, end: encoded keys; ``end`` is empty in the last region.
+        stores: ids of the stores with a replica.
+        leader: id of the store that leads, 0 if PD knows none.
+        healthy: it has a leader, and no replica is down or behind.
+        voters: ids of those whose replica counts: a new one is a learner until it has all data.
+        epoch: grows with every split, merge and change of replicas, for each key.
+        lagging: ids of the stores whose replicas are down or behind.
+    """
+
+    id: int
+    start: bytes
+    end: bytes
+    stores: tuple[int, ...]
+    leader: int
+    healthy: bool
+    voters: tuple[int, ...] = ()
+    epoch: tuple[int, int] = (0, 0)
+    lagging: tuple[int, ...] = ()
+
+    @property
+    def leader_candidates(self) -> list[int]:
+        """The ids of the stores that could take the leadership over at once."""
+        return [store for store in self.voters if store != self.leader and store not in self.lagging]
+
+    def contains(self, encoded: bytes) -> bool:
+        """Return whether the encoded key is in the region."""
+        return self.start <= encoded and (not self.end or encoded < self.end)
+
+    def on(self, stores: Iterable[StoreInfo]) -> list[StoreInfo]:
+        """Return those of the stores that have a replica: by their ids, but the leader last."""
+        holders = (store for store in stores if store.id in self.stores)
+        return sorted(holders, key=lambda store: (store.id == self.leader, store.id))
+
+
+class StoreInfo(msgspec.Struct, frozen=True):
+    """A store as PD knows it.
+
+    Attributes:
+        state: ``Up``, ``Disconnected``, ``Down``, ``Offline`` or ``Tombstone``.
+        zone: its label ``zone``, for placement rules; empty if it has none.
+        status_address: where it serves its metrics; empty if it does not say.
+        is_busy: it is catching up, as after a start. PD then gives it neither leaders nor replicas.
+        location: its values for ``PdApi.location_keys``.
+    """
+
+    id: int
+    address: str
+    version: str
+    state: str
+    regions: int
+    zone: str = ""
+    status_address: str = ""
+    is_busy: bool = False
+    location: Location = ()
+
+    def can_take(self, source: StoreInfo, replicas: Sequence[StoreInfo]) -> bool:
+        """Return whether a region with these ``replicas`` keeps its placement if the one on ``source`` moves here."""
+        if not self.location:
+            return self.zone == source.zone
+        return self.gain(source, replicas) >= 0
+
+    def gain(self, source: StoreInfo, replicas: Sequence[StoreInfo]) -> int:
+        """Return how much farther apart the ``replicas`` of a region are if the one on ``source`` moves here."""
+        others = [each.location for each in replicas if each.id != source.id]
+        return distance(self.location, others) - distance(source.location, others)
+
+
+class MemberInfo(msgspec.Struct, frozen=True):
+    """A member of PD: its name, the version of its program, and whether it answers the others."""
+
+    name: str
+    version: str
+    healthy: bool
+
+
+class Preloaded(msgspec.Struct, frozen=True):
+    """How many leaders and replicas of preloaded regions each store has, by its id."""
+
+    leaders: dict[int, int] = {}
+    replicas: dict[int, int] = {}
+
+
+async def until_pd(ask: Callable[[], Awaitable[T]], holds: Callable[[T], bool], limit_s: float) -> T | None:
+    """Ask PD repeatedly until ``holds`` accepts its answer; return the last answer.
+
+    If the limit passes first, that is an answer which ``holds`` rejected, or None if the last question failed. No
+    question begins after the limit, because many of them also give PD an order.
+    """
+
+    async def answer() -> T | None:
+        try:
+            return await ask()
+        except PdError:
+            return None
+
+    return await until(answer, lambda last: last is not None and holds(last), limit_s, last_try=False)
+
+
+class PdApi:
+    """A client of PD's HTTP API. It asks one member after another; followers forward requests to the leader.
+
+    Args:
+        addresses: the members, each ``HOST:PORT``.
+        timeout_s: for each request to a member.
+        access: the certificates, and the keyspace of all keys.
+
+    Attributes:
+        location_keys: PD's ``location-labels``, if the harness has given the stores their values.
+
+    All methods raise ``PdError``, unless they say otherwise.
+    """
+
+    def __init__(self, addresses: Sequence[str], timeout_s: float = 3.0, access: Access = PLAIN) -> None:
+        self.access = access
+        self.location_keys: Sequence[str] = ()
+        self._addresses = list(addresses)
+        self._client = access.http_client(timeout_s)
+        self._key_prefix = None if access.keyspace else b""
+
+    def use_keys_of(self, access: Access) -> None:
+        """Encode keys from now on as clients do that have the ``keyspace``, ``raw`` mode and preload of ``access``."""
+        self.access = replace(self.access, keyspace=access.keyspace, raw=access.raw, has_preload=access.has_preload)
+        self._key_prefix = None if access.keyspace else b""
+
+    def ask_only(self, addresses: Sequence[str]) -> None:
+        """Stop asking the other members, because they are gone for good."""
+        self._addresses = list(addresses)
+
+    async def close(self) -> None:
+        """Close all connections."""
+        await self._client.aclose()
+
+    def encode(self, key: bytes) -> bytes:
+        """Encode a client's key like the bounds of regions. In a keyspace, call ``regions`` or ``key_prefix`` first."""
+        if self._key_prefix is None:
+            raise PdError(f"the id of the keyspace {self.access.keyspace} is not known yet")
+        return key if self.access.raw and not self._key_prefix else encode_key(self._key_prefix + key)
+
+    # Questions.
+
+    async def keyspace(self) -> dict[str, Any]:
+        """Return ``id`` and ``state`` of the keyspace."""
+        return await self._ask("GET", f"/keyspaces/{quote(self.access.keyspace, safe='')}", version=2)
+
+    async def key_prefix(self) -> bytes:
+        """Return what client-go puts before keys: in a keyspace ``x`` or, if raw, ``r``, and its id; else nothing."""
+        if self._key_prefix is None:
+            mode = b"r" if self.access.raw else b"x"
+            self._key_prefix = mode + int((await self.keyspace()).get("id", 0)).to_bytes(3)
+        return self._key_prefix
+
+    async def safe_point(self) -> int | None:
+        """Return the safe point below which stores may remove versions; None if PD does not reveal it. Never raises.
+
+        TiKV goes by the GC safe point of the cluster, also in a keyspace; the transaction safe point only makes clients
+        refuse reads. If the keyspace has its own, which only recent PDs report, the higher one counts.
+        """
+        try:
+            found = [(await self._ask("GET", "/gc/safepoint"))["gc_safe_point"]]
+            keyspace = await self.keyspace() if self.access.keyspace else {}
+            config = keyspace.get("config") or {}
+            if config.get("gc_management_type", config.get("safe_point_version")) in _OWN_SAFE_POINT:
+                own = await self._ask("GET", f"/gc/safepoint/{keyspace.get('id', 0)}", version=2)
+                found.append(own["safe_point"])
+            return max(map(int, found))
+        except (PdError, LookupError, TypeError, ValueError, AttributeError):
+            return None
+
+    async def leader(self) -> str | None:
+        """Return the name of the leading member, or None if there is none or PD does not answer.
+
+        Only the leader itself answers this, and not before it hands out timestamps: the others forward the request.
+        """
+        try:
+            return (await self._ask("GET", "/leader") or {}).get("name") or None
+        except PdError:
+            return None
+
+    async def is_up(self, address: str) -> bool:
+        """Return whether this member has completed its start, with or without a leader. Never raises."""
+        alone = {"PD-Allow-follower-handle": "true"}
+        try:
+            return (await self._client.get(self.access.url(address, "/pd/api/v1/ping"), headers=alone)).is_success
+        except (httpx.HTTPError, ssl.SSLError):
+            return False
+
+    async def has_loaded_regions(self, address: str) -> bool:
+        """Return whether this member could lead at once. One before version 8.5.2 does not say, and counts as ready."""
+        try:
+            answer = await self._client.get(self.access.url(address, "/pd/api/v2/ready"))
+        except (httpx.HTTPError, ssl.SSLError) as error:
+            raise PdError(f"{address}: {_text(error)}") from None
+        return not answer.is_server_error
+
+    async def stores(self) -> list[StoreInfo]:
+        """Return all stores that are not tombstones."""
+        found = await self._ask("GET", "/stores")
+        return [_store(entry, self.location_keys) for entry in found.get("stores") or ()]
+
+    async def store(self, store_id: int) -> StoreInfo:
+        """Return one store, even if it is a tombstone."""
+        return _store(await self._ask("GET", f"/store/{store_id}"), self.location_keys)
+
+    async def regions(self) -> list[PdRegion]:
+        """Return all regions in the order of their keys, but no preloaded ones, of which there may be thousands."""
+        await self.key_prefix()
+        path = "/regions"
+        if self.access.has_preload:
+            path = f"/regions/key?end_key={quote(self.encode(self.access.end_key), safe='')}&limit={_MOST_REGIONS}"
+        found = await self._ask("GET", path)
+        return sorted((region_from(entry) for entry in found.get("regions") or ()), key=lambda region: region.start)
+
+    async def preloaded(self) -> Preloaded:
+        """Let PD count what ``regions`` leaves out."""
+        if not self.access.has_preload:
+            return Preloaded()
+        await self.key_prefix()
+        found = await self._ask("GET", f"/stats/region?start_key={quote(self.encode(self.access.end_key), safe='')}")
+        tables = (found.get(name) or {} for name in ("store_leader_count", "store_peer_count"))
+        return Preloaded(*({int(store): number for store, number in sorted(each.items())} for each in tables))
+
+    async def regions_and_neighbours(self) -> list[PdRegion]:
+        """Return all regions. A subclass that limits ``regions`` to a key range includes the adjacent ones here."""
+        return await self.regions()
+
+    async def region_of(self, key: bytes) -> PdRegion | None:
+        """Return the region of a key."""
+        return self.region_among(await self.regions(), key)
+
+    def region_among(self, regions: Sequence[PdRegion], key: bytes) -> PdRegion | None:
+        """Return the one of these regions that has a key."""
+        return next((region for region in regions if region.contains(self.encode(key))), None)
+
+    async def replicas(self) -> int:
+        """Return the configured number of replicas of a region."""
+        return int((await self._ask("GET", "/config/replicate"))["max-replicas"])
+
+    async def full_disks(self) -> list[tuple[int, int]]:
+        """Return the free bytes and the size of the disk of each store that is too full to get a replica."""
+        ratio = (await self._ask("GET", "/config/schedule")).get("low-space-ratio", 1)
+        found = [entry.get("status", {}) for entry in (await self._ask("GET", "/stores")).get("stores") or ()]
+        disks = [(parse_size(each.get("available")) or 0, parse_size(each.get("capacity")) or 0) for each in found]
+        return [disk for disk in disks if is_low_space(*disk, ratio)]
+
+    async def highest_slow_score(self) -> int:
+        """Return how slow the slowest store thinks it is: 1 for not at all, and 100 if PD should evict it."""
+        found = (await self._ask("GET", "/stores")).get("stores") or ()
+        return max([1, *(entry.get("status", {}).get("slow_score") or 1 for entry in found)])
+
+    async def members(self) -> list[MemberInfo]:
+        """Return all members of PD."""
+        found = await self._ask("GET", "/members")
+        healthy = {each["name"] for each in await self._ask("GET", "/health") or () if each.get("health")}
+        return [
+            MemberInfo(each["name"], each.get("binary_version", ""), each["name"] in healthy)
+            for each in found.get("members") or ()
+        ]
+
+    async def member_names(self) -> list[str]:
+        """Return the names of PD's members. Unlike ``members``, this does not wait for one that is down."""
+        return [each.get("name", "") for each in (await self._ask("GET", "/members")).get("members") or ()]
+
+    async def schedule_setting(self, name: str) -> Any:
+        """Return a setting in PD's table ``schedule``."""
+        return (await self._ask("GET", "/config/schedule"))[name]
+
+    async def version(self) -> str:
+        """Return PD's version."""
+        return str((await self._ask("GET", "/version")).get("version", ""))
+
+    async def cluster_id(self) -> int:
+        """Return the id of the cluster."""
+        return int((await self._ask("GET", "/cluster"))["id"])
+
+    async def facts(self) -> dict[str, Any]:
+        """Return ``pd_version``, ``cluster_id``, ``stores`` and ``git_hashes`` for the report. Never raises.
+
+        Leaves out what PD does not answer, or answers in another format.
+        """
+        facts: dict[str, Any] = {}
+        with contextlib.suppress(PdError, LookupError, TypeError, ValueError, AttributeError):
+            facts["pd_version"] = await self.version()
+            facts["cluster_id"] = await self.cluster_id()
+            facts["stores"] = [msgspec.structs.asdict(store) for store in await self.stores()]
+            facts |= await self.build_facts()
+        return facts
+
+    async def build_facts(self) -> dict[str, Any]:
+        """Return ``git_hashes``, the commits from which PD and the stores were built; nothing if PD does not say."""
+        with contextlib.suppress(PdError, LookupError, TypeError, AttributeError):
+            members = (await self._ask("GET", "/members"))["members"]
+            stores = [entry["store"] for entry in (await self._ask("GET", "/stores"))["stores"]]
+            return {"git_hashes": {"pd": _git_hashes(members), "tikv": _git_hashes(stores)}}
+        return {}
+
+    async def tso_physical_ms(self, address: str) -> float | None:
+        """Return the physical part of the last timestamp that this member saved, or None if it allocates none."""
+        try:
+            answer = await self._client.get(self.access.url(address, "/metrics"))
+        except httpx.HTTPError as error:
+            raise PdError(f"{address}: {_text(error)}") from None
+        for line in answer.text.splitlines():
+            if line.startswith("pd_cluster_tso{") and 'type="tso"' in line:
+                return float(line.rpartition(" ")[2]) or None
+        return None
+
+    # Orders. PD's answer means that it has accepted the order, not that it has carried it out.
+
+    async def resign_leader(self) -> None:
+        """Make PD elect another leader."""
+        await self._ask("POST", "/leader/resign")
+
+    async def transfer_pd_leader(self, member: str) -> None:
+        """Make this member PD's leader."""
+        await self._ask("POST", f"/leader/transfer/{member}")
+
+    async def split(self, keys: Sequence[bytes]) -> None:
+        """Split regions at these keys."""
+        await self.key_prefix()
+        await self._ask("POST", "/regions/split", {"split_keys": [self.encode(key).hex() for key in keys]})
+
+    async def split_region(self, region: int, key: bytes) -> None:
+        """Split one region. Unlike ``split``, this does not wait for the region."""
+        keys = [self.encode(key).hex()]
+        await self._operator({"name": "split-region", "region_id": region, "policy": "usekey", "keys": keys})
+
+    async def transfer_leader(self, region: int, store: int) -> None:
+        """Transfer the leadership of a region to a store."""
+        await self._operator({"name": "transfer-leader", "region_id": region, "to_store_id": store})
+
+    async def transfer_peer(self, region: int, source: int, target: int) -> None:
+        """Move a replica of a region from one store to another."""
+        order = {"name": "transfer-peer", "region_id": region, "from_store_id": source, "to_store_id": target}
+        await self._operator(order)
+
+    async def transfer_region(self, region: int, leader: int, followers: Sequence[int]) -> None:
+        """Give a region replicas on exactly these stores."""
+        await self.place_region(region, {leader: "leader", **dict.fromkeys(followers, "follower")})
+
+    async def place_region(self, region: int, roles: Mapping[int, str]) -> None:
+        """The same with a role for each store: ``leader``, ``follower``, ``voter`` for either, or ``learner``."""
+        stores = {"to_store_ids": list(roles), "peer_roles": list(roles.values())}
+        await self._operator({"name": "transfer-region", "region_id": region, **stores})
+
+    async def merge(self, source: int, target: int) -> None:
+        """Merge a region into its neighbour ``target``."""
+        await self._operator({"name": "merge-region", "source_region_id": source, "target_region_id": target})
+
+    async def forbid_merges(self, start: bytes) -> None:
+        """Keep PD from merging the regions from this key on."""
+        await self.label_range("no-merges", start, b"", {"merge_option": "deny"})
+
+    async def label_range(self, name: str, start: bytes, end: bytes, labels: Mapping[str, str]) -> None:
+        """Add or replace a rule that labels the regions of a range. An empty ``end`` follows all keys."""
+        await self.key_prefix()
+        keys = [{"start_key": self.encode(start).hex(), "end_key": self.encode(end).hex() if end else ""}]
+        pairs = [{"key": key, "value": value} for key, value in labels.items()]
+        rule = {"id": f"quorumquake-{name}", "labels": pairs, "rule_type": "key-range", "data": keys}
+        await self._ask("POST", "/config/region-label/rule", rule)
+
+    async def remove_label(self, name: str) -> None:
+        """Remove a rule of ``label_range``. Raises PdError if there is none."""
+        await self._ask("DELETE", f"/config/region-label/rule/quorumquake-{name}")
+
+    async def moving_regions(self) -> set[int]:
+        """Return the ids of the regions that PD is changing now, by an order or by one of its schedulers."""
+        operators = await self._ask("GET", "/operators")  # PD describes each in a line of text
+        return {int(region) for region in re.findall(r"\bregion:(\d+)\(", str(operators))}
+
+    async def withdraw(self, *regions: int) -> None:
+        """Cancel what PD was ordered to do with these regions. Until it has, it does nothing else with them."""
+        for region in regions:
+            with contextlib.suppress(PdError):  # it has no order any more
+                await self._ask("DELETE", f"/operators/{region}")
+
+    async def add_scheduler(self, name: str) -> None:
+        """Start a scheduler such as ``shuffle-leader-scheduler``, unless it runs."""
+        if name not in await self.schedulers():
+            await self._ask("POST", "/schedulers", {"name": name})
+
+    async def remove_scheduler(self, name: str) -> None:
+        """Stop a scheduler, if it runs."""
+        if name in await self.schedulers():
+            await self._ask("DELETE", f"/schedulers/{name}")
+
+    async def pause_scheduler(self, name: str, seconds: int) -> None:
+        """Let a scheduler rest for this time."""
+        await self._ask("POST", f"/schedulers/{name}", {"delay": seconds})
+
+    async def change_setting(self, name: str, value: Any) -> None:
+        """Change a setting of PD while it runs."""
+        await self._ask("POST", "/config", {name: value})
+
+    async def remove_member(self, name: str) -> None:
+        """Remove a member from PD."""
+        await self._ask("DELETE", f"/members/name/{name}")
+
+    async def stop_moving_replicas(self) -> None:
+        """Keep PD from moving, adding and removing replicas, and from merging regions."""
+        kinds = ("region", "replica", "merge", "hot-region")
+        await self._ask("POST", "/config", {f"{kind}-schedule-limit": 0 for kind in kinds})
+
+    async def lift_store_limits(self) -> None:
+        """Let each store gain and lose replicas as fast as it can, instead of 15 a minute."""
+        await self._ask("POST", "/stores/limit", {"rate": 100_000})
+
+    async def evict_leaders(self, store_id: int) -> None:
+        """Keep moving leaders away from a store."""
+        await self._ask("POST", "/schedulers", {"name": _EVICT, "store_id": store_id})
+
+    async def stop_evicting(self, store_id: int) -> None:
+        """Undo ``evict_leaders``, so that the store may lead again. It must be the only evicted store."""
+        if _EVICT in await self.schedulers():
+            await self._ask("DELETE", f"/schedulers/{_EVICT}-{store_id}")
+
+    async def schedulers(self) -> list[str]:
+        """Return the running schedulers."""
+        return [str(name) for name in await self._ask("GET", "/schedulers") or ()]
+
+    async def remove_store(self, store_id: int) -> None:
+        """Move all replicas away from a store. It then becomes a tombstone."""
+        await self._ask("DELETE", f"/store/{store_id}")
+
+    async def set_zone(self, store_id: int, zone: str) -> None:
+        """Set the label ``zone`` of a store, which survives its restarts."""
+        await self._ask("POST", f"/store/{store_id}/label", {"zone": zone})
+
+    async def change_rules(self, changes: Sequence[Mapping[str, Any]]) -> None:
+        """Add and delete placement rules, all at once; ``action`` is ``add`` or ``del``."""
+        await self._ask("POST", "/config/rules/batch", list(changes))
+
+    async def replace_rules(self, rules: Sequence[Mapping[str, Any]]) -> None:
+        """Replace all placement rules by these, which must be in the group ``pd``."""
+        await self._ask("POST", "/config/placement-rule", [{"group_id": "pd", "rules": list(rules)}])
+
+    async def _operator(self, order: dict[str, Any]) -> None:
+        await self._ask("POST", "/operators", order)
+
+    async def _ask(
+        self, method: Literal["GET", "POST", "DELETE"], path: str, content: Any = None, version: int = 1
+    ) -> Any:
+        failures = []
+        for address in list(self._addresses):
+            url = self.access.url(address, f"/pd/api/v{version}{path}")
+            try:
+                answer = await self._client.request(method, url, json=content)
+            except (httpx.HTTPError, ssl.SSLError) as error:  # httpx passes on an alert after the handshake
+                failures.append(f"{address}: {_text(error)}")
+                continue
+            if answer.is_success:
+                self._addresses.sort(key=lambda other: other != address)  # ask this member first next time
+                return _json(answer.text)
+            failures.append(f"{address}: {answer.status_code} {answer.text.strip()[:200]}")
+            if _REFUSED_ORDER.search(answer.text):  # the other members would only ask the same leader again
+                break
+        raise PdError("; ".join(failures))
+
+
+def _git_hashes(servers: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Return the distinct commits of servers. A build without git has words such as ``None`` instead."""
+    found = {str(server.get("git_hash")) for server in servers}
+    return sorted(each for each in found if re.fullmatch(r"[0-9a-f]{7,64}(-dirty)?", each))
+
+
+def _text(error: Exception) -> str:
+    return str(error) or type(error).__name__
+
+
+def _json(text: str) -> Any:
+    try:
+        return json.loads(text)
+    except ValueError:
+        return {}
+
+
+def _store(entry: dict[str, Any], location_keys: Sequence[str]) -> StoreInfo:
+    store = entry["store"]
+    status = entry.get("status", {})
+    labels = {label["key"]: label.get("value", "") for label in store.get("labels") or ()}
+    return StoreInfo(
+        id=store["id"],
+        address=store.get("address", ""),
+        version=store.get("version", ""),
+        state=store.get("state_name", ""),
+        regions=status.get("region_count", 0),
+        zone=labels.get("zone", ""),
+        status_address=store.get("status_address", ""),
+        is_busy=status.get("is_busy", False),
+        location=location_of(labels, location_keys),
+    )
+
+
+def region_from(entry: dict[str, Any]) -> PdRegion:
+    """Convert a region in an answer of PD."""
+    leader = (entry.get("leader") or {}).get("store_id", 0)
+    epoch = entry.get("epoch") or {}
+    lagging = [*(entry.get("pending_peers") or ()), *(each.get("peer", {}) for each in entry.get("down_peers") or ())]
+    return PdRegion(
+        id=entry["id"],
+        start=bytes.fromhex(entry.get("start_key", "")),
+        end=bytes.fromhex(entry.get("end_key", "")),
+        stores=tuple(sorted(peer["store_id"] for peer in entry.get("peers") or ())),
+        leader=leader,
+        healthy=bool(leader) and not entry.get("pending_peers") and not entry.get("down_peers"),
+        voters=tuple(peer["store_id"] for peer in entry.get("peers") or () if not peer.get("is_learner")),
+        epoch=(epoch.get("version", 0), epoch.get("conf_ver", 0)),
+        lagging=tuple(peer.get("store_id", 0) for peer in lagging),
+    )

@@ -1,0 +1,146 @@
+"""PD of a cluster that belongs to the user. Requests that change something concern only the regions of the run."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+from urllib.parse import quote, urlsplit
+
+from quorumquake.cluster.hosts.inventory.file import HostsFile, NodeEntry
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.pd.api import PdApi, PdError, PdRegion, region_from, until_pd
+from quorumquake.cluster.tikv.pd.readiness import split_at, spread_leaders
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+
+SETTLE_S: Final = 20.0  # for PD's view to follow the end of an earlier run
+_MOST_REGIONS: Final = 10_000
+
+
+class ScopedPdApi(PdApi):
+    """Sees only the regions that are wholly within ``keys``, and calls the nodes as the hosts file does.
+
+    Attributes:
+        keys: where the keys of the run begin and end.
+    """
+
+    def __init__(self, addresses: Sequence[str], access: Access, file: HostsFile, timeout_s: float = 3.0) -> None:
+        super().__init__(addresses, timeout_s, access)
+        self.keys: tuple[bytes, bytes] = (b"", b"")
+        self._file = file
+
+    def name_at(self, address: str) -> str:
+        """Return the name that the hosts file gives the node at ``HOST:PORT``, or else the address itself."""
+        host, _, port = address.rpartition(":")
+        nodes = self._file.nodes.items()
+        return next((name for name, n in nodes if host in (n.address, n.advertised) and int(port) in n.ports), address)
+
+    async def leader(self) -> str | None:
+        """Return the name of PD's leader in the hosts file, or else its address; None if PD reports no leader."""
+        try:
+            urls = (await self._ask("GET", "/leader") or {}).get("client_urls")
+        except PdError:
+            return None
+        return self.name_at(urlsplit(urls[0]).netloc) if urls else None
+
+    async def resign_leader(self) -> None:
+        """Make PD elect another leader; raise PdError if the current leader is not in the hosts file."""
+        if (leader := await self.leader()) not in self._file.nodes:
+            raise PdError(f"PD's leader, {leader}, is not in the hosts file")
+        await super().resign_leader()
+
+    async def regions(self) -> list[PdRegion]:
+        """Return the regions that have only keys of the run."""
+        if not (found := await self.regions_and_neighbours()):
+            return []
+        start, end = map(self.encode, self.keys)
+        return [each for each in found if start <= each.start and b"" < each.end <= end]
+
+    async def regions_and_neighbours(self) -> list[PdRegion]:
+        """Return the regions at the run's keys. PD is not asked for all, of which it may have a million."""
+        if not self.keys[0]:
+            return []
+        await self.key_prefix()
+        start, end = map(self.encode, self.keys)
+        query = f"key={quote(start, safe='')}&end_key={quote(end + bytes(1), safe='')}&limit={_MOST_REGIONS}"
+        found = (await self._ask("GET", f"/regions/key?{query}")).get("regions") or ()
+        return sorted(map(region_from, found), key=lambda region: region.start)
+
+    async def separate(self, split_keys: Sequence[bytes]) -> list[bytes]:
+        """Split at both ends of the run's keys, then its own regions, and spread their leaders; return all borders.
+
+        Raises:
+            EnvironmentFailure: PD does not split them in time.
+        """
+        await split_at(self, self.keys)
+        inside = [key for key in split_keys if self.keys[0] < key < self.keys[1]]
+        await split_at(self, inside)
+        await spread_leaders(self, inside)
+        return [*self.keys, *inside]
+
+    async def servers(self) -> list[NodeEntry]:
+        """Return a hosts-file entry for each PD member and TiKV store, with its advertised address but no login."""
+        members = (await self._ask("GET", "/members")).get("members") or ()
+        stores = [entry["store"] for entry in (await self._ask("GET", "/stores")).get("stores") or ()]
+        found = [
+            _server("pd", [urlsplit(each[key][0]).netloc for key in ("client_urls", "peer_urls")])
+            for each in members
+            if each.get("client_urls")
+        ]
+        found += [
+            _server("tikv", [each["address"], each.get("status_address", "")])
+            for each in stores
+            if each.get("state_name") != "Tombstone" and not _is_other_engine(each)
+        ]
+        return sorted(found, key=lambda node: (node.role, node.address, node.ports))
+
+    async def verify_identity(self, path: object) -> None:
+        """Verify that the hosts file describes this cluster. ``path`` names the file in error messages.
+
+        Raises:
+            UsageError: it has another id, or a node that PD does not know.
+            EnvironmentFailure: PD does not answer.
+        """
+        try:
+            own = await self.cluster_id()
+            servers = await self.servers()
+            replicas = await self.replicas()
+        except PdError as error:
+            raise EnvironmentFailure(f"PD does not answer: {error}") from None
+        if not self._file.cluster_id:
+            raise UsageError(f"{path} has no cluster-id: if it describes this cluster, add `cluster-id = {own}`")
+        if self._file.cluster_id != own:
+            raise UsageError(f"{path} describes the cluster {self._file.cluster_id}, but this PD has the id {own}")
+        known = {(self.name_at(f"{each.address}:{each.ports[0]}"), each.role) for each in servers}
+        for name, node in self._file.nodes.items():
+            if node.role in ("pd", "tikv") and (name, node.role) not in known:
+                raise UsageError(f"{path}: PD knows no {node.role} at {node.address}:{node.ports[0]}, as {name} says")
+            other_roles = {role for each, role in known if each == name} - {node.role}
+            if other_roles:
+                role = min(other_roles)
+                raise UsageError(f"{path}: PD knows {name} as a {role}, so its role must be {role}, not {node.role}")
+            if node.role == "tikv" and replicas < 3 and not self._file.majority:
+                raise UsageError(f"{path}: with max-replicas = {replicas}, a fault of a store needs `majority = true`")
+
+    async def require_sound(self) -> None:
+        """Raise an EnvironmentFailure if a member, a store or a replica is missing."""
+        problem = await until_pd(self._problem, lambda found: not found, SETTLE_S)
+        if problem != "":
+            raise EnvironmentFailure(f"the cluster is degraded: {problem or 'PD does not answer'}")
+
+    async def _problem(self) -> str:
+        problems = [f"PD's member {each.name} is not healthy" for each in await self.members() if not each.healthy]
+        problems += [f"the store {s.address} is {s.state}" for s in await self.stores() if s.state != "Up"]
+        for check, words in (("miss-peer", "too few replicas"), ("down-peer", "a replica that is down")):
+            if not problems and (count := (await self._ask("GET", f"/regions/check/{check}")).get("count")):
+                problems.append(f"{count} of its regions {'has' if count == 1 else 'have'} {words}")
+        return next(iter(problems), "")
+
+
+def _is_other_engine(store: dict[str, Any]) -> bool:
+    return any(each["key"] == "engine" and each["value"].startswith("tiflash") for each in store.get("labels") or ())
+
+
+def _server(role: str, addresses: Sequence[str]) -> NodeEntry:
+    """Draft the hosts-file entry of a server at these addresses. Its unit is ``ROLE-PORT.service``, as in TiUP."""
+    ports = tuple(int(address.rpartition(":")[2]) for address in addresses if address)
+    return NodeEntry(role, addresses[0].rpartition(":")[0], ports, "", f"{role}-{ports[0]}.service")

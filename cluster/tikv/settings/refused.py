@@ -1,0 +1,65 @@
+"""Says why TiKV refuses settings: from the output of its config check, or before the start from known conflicts."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from quorumquake.cluster.tikv.releases import IN_MEMORY_REFUSES_TTL_SINCE, TITAN_REFUSES_TTL_SINCE, is_older
+from quorumquake.cluster.tikv.settings.machine_share import PARTITIONED
+from quorumquake.cluster.tikv.settings.values import Table, value_at
+from quorumquake.harness.core.sizes import parse_size
+
+_TITAN: Final = "rocksdb.titan.enabled"
+_IN_MEMORY: Final = "in-memory-engine.enable"
+_TTL: Final = "storage.enable-ttl"
+_OF_MEMORY: Final = ("storage.block-cache.capacity", "rocksdb.write-buffer-limit")
+_LEAST_TICKS: Final = "raftstore.raft-min-election-timeout-ticks"
+_MOST_TICKS: Final = "raftstore.raft-max-election-timeout-ticks"
+
+
+def refusal_in(output: str) -> str:
+    """Return the first fatal error in the output of ``tikv-server --config-check``; empty if there is none.
+
+    An unknown key is not fatal.
+    """
+    found = re.search(r"^(?:failed to validate config|invalid .*configuration).*", output, re.MULTILINE)
+    return found[0] if found else ""
+
+
+def why_refused(settings: Table, version: str) -> str:
+    """Return what a TiKV of this version refuses in these settings; empty if this list has nothing."""
+    return _of_storage(settings, version) or _of_memory(settings) or _of_ticks(settings)
+
+
+def _of_storage(settings: Table, version: str) -> str:
+    is_v2 = value_at(settings, "storage.api-version") == 2
+    if is_v2 and value_at(settings, _TTL) is False:
+        return f"API version 2 beside {_TTL} = false"
+    has_titan = value_at(settings, _TITAN) is True
+    if has_titan and value_at(settings, "storage.engine") in PARTITIONED:
+        return f"{_TITAN} beside the engine partitioned-raft-kv"
+    if is_v2 or value_at(settings, _TTL) is True:
+        ttl = "API version 2, which needs enable-ttl" if is_v2 else _TTL
+        if has_titan and not is_older(version, TITAN_REFUSES_TTL_SINCE):
+            return f"{_TITAN} beside {ttl}"
+        if value_at(settings, _IN_MEMORY) is True and not is_older(version, IN_MEMORY_REFUSES_TTL_SINCE):
+            return f"{_IN_MEMORY} beside {ttl}"
+    return ""
+
+
+def _of_memory(settings: Table) -> str:
+    limit = value_at(settings, "memory-usage-limit")
+    sizes = {key: size for key in _OF_MEMORY if (size := parse_size(value_at(settings, key)))}
+    is_beyond = 0 < (parse_size(limit) or 0) < sum(sizes.values())
+    return f'more for {" and ".join(sizes)} than memory-usage-limit = "{limit}"' if is_beyond else ""
+
+
+def _of_ticks(settings: Table) -> str:
+    ticks = value_at(settings, "raftstore.raft-election-timeout-ticks", 10)
+    least, most = (value_at(settings, key) for key in (_LEAST_TICKS, _MOST_TICKS))
+    if isinstance(ticks, int) and isinstance(least, int) and 0 < least < ticks:
+        return f"{_LEAST_TICKS} = {least} beside an election after {ticks} ticks"
+    if isinstance(ticks, int) and isinstance(most, int) and 0 < most <= ticks:
+        return f"{_MOST_TICKS} = {most} beside an election after {ticks} ticks"
+    return ""

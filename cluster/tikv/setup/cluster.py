@@ -1,0 +1,129 @@
+"""The settings of a new cluster whose servers may differ: in their labels, and in the settings of a topology."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Final
+
+import msgspec
+
+from quorumquake.cluster.tikv.releases import OLDEST, is_older, release_name
+from quorumquake.cluster.tikv.settings import auto_sync
+from quorumquake.cluster.tikv.settings.timers import failover_timers
+from quorumquake.cluster.tikv.settings.values import Table, as_lines, each_setting, laid_over, value_at
+from quorumquake.cluster.tikv.setup.layout import plain_settings, replicas_of
+from quorumquake.cluster.tikv.setup.store import StoreSetup
+from quorumquake.cluster.tikv.setup.store_labels import describe_labels, labels_beside
+from quorumquake.harness.config.deployment import Deployment
+from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.core.text import count, escaped
+
+_OF_LEASES: Final = ("raft-base-tick-interval", "raft-election-timeout-ticks", "raft-store-max-leader-lease")
+
+
+class ClusterSetup(StoreSetup):
+    """The settings of all servers of a cluster, including those that a topology gives to single servers.
+
+    A method that takes a role sees only the settings that all servers of the role share; use ``of_node`` for one
+    server.
+    """
+
+    def of_node(self, node: str) -> StoreSetup:
+        """Return a setup in which the settings of this server's role include the server's own settings."""
+        topology, own = self._options.topology, self._own_settings().get(node)
+        if not topology or not own:
+            return self
+        role = "pd" if node.startswith("pd") else "tikv"
+        whole = msgspec.structs.replace(topology, **{role: laid_over(getattr(topology, role), own)})
+        options = dataclasses.replace(self._options, topology=whole)
+        setup = StoreSetup(options, self._needs, self._find_limits)
+        setup.version = self.version
+        return setup
+
+    def config_of_node(self, node: str, role: str) -> bytes:
+        """Return the configuration file of one server, which may be a store that joins later."""
+        own = None
+        if (labels := self._options.labels) and role == "tikv":
+            own = labels.stores.get(node, labels_beside(next(iter(labels.stores.values())), labels.keys, node))
+        return self.of_node(node).config(role, own)
+
+    def _own_settings(self) -> dict[str, dict[str, object]]:
+        servers = self._options.topology.servers() if self._options.topology else {}
+        return {node: each.settings for node, each in servers.items() if each.settings}
+
+    def _own_lines(self) -> dict[str, list[str]]:
+        return {node: as_lines(dict(each_setting(own))) for node, own in self._own_settings().items()}
+
+    def timers(self) -> Timers:
+        """Return the longest value of each timer. One store without resolved timestamps turns their check off."""
+        each = [super().timers(), *(self.of_node(node).timers() for node in self._own_settings())]
+        longest = Timers(*map(max, zip(*map(msgspec.structs.astuple, each), strict=True)))
+        return longest if all(one.resolved_ms for one in each) else msgspec.structs.replace(longest, resolved_ms=0)
+
+    def failover_timers(self) -> Timers:
+        """Return the timers that decide how long a failover takes."""
+        stores = [self.of_node(f"kv{number}")._chosen for number in range(1, self._options.kv + 1)]  # noqa: SLF001
+        return failover_timers(stores, self._fitted["pd"].settings, replicas_of(self._options))
+
+    def settings_of_stores(self) -> list[Table]:
+        """Return the settings that the stores share, and those of each server that has its own."""
+        return [each.settings_in_file("tikv") for each in (self, *map(self.of_node, self._own_settings()))]
+
+    def why_refused(self) -> str:
+        """Return what TiKV would refuse in the settings of some store; empty if we know of nothing."""
+        own = (f"{why} in {node}" for node in self._own_settings() if (why := self.of_node(node).why_refused()))
+        return super().why_refused() or next(own, "")
+
+    def why_no_drift(self) -> str:
+        """Return why clocks must not drift, such as a store with its own settings for leases or elections."""
+        for node, own in self._own_settings().items():
+            if keys := [key for key in _OF_LEASES if value_at(own, f"raftstore.{key}") is not None]:
+                return f"{node} has its own {keys[0]}, so the leases of the stores may allow no drift"
+        return super().why_no_drift()
+
+    def notes(self) -> list[str]:
+        """Return the notes for the user: on the topology, the labels, single servers, and the common settings."""
+        options = self._options
+        common = super().notes()
+        notes = self._notes_on_topology(options.topology) if options.topology else []
+        notes += map(escaped, self._untested_mode())
+        notes += describe_labels(options.labels) if options.labels else []
+        for node, lines in self._own_lines().items():
+            notes.append(escaped(f"{node} has settings of its own: {', '.join(lines)}"))
+            notes += [f"{node}: {note}" for note in self.of_node(node).notes() if note not in common]
+        return notes + common
+
+    def _untested_mode(self) -> list[str]:
+        """Return a warning if the user's files have DR Auto-Sync and this cluster does not."""
+        options = self._options
+        pd_config = plain_settings(options, "pd") if options.pd_config else {}
+        if options.sites or not auto_sync.has_mode(options.topology, pd_config):
+            return []
+        voters = auto_sync.voters_in(options.topology, pd_config)
+        return [auto_sync.untested_warning(options.files_of("pd"), voters, replicas_of(options))]
+
+    def _notes_on_topology(self, topology: Deployment) -> list[str]:
+        options = self._options
+        notes = list(map(escaped, topology.notes))
+        for role, file in (("tikv", options.kv_config), ("pd", options.pd_config)):
+            in_force = plain_settings(options, role)
+            keys = [
+                key for key, value in each_setting(getattr(topology, role)) if value_at(in_force, key, value) != value
+            ]
+            notes += [f"{file} changes keys of {topology.file}: {', '.join(keys)}"] if keys else []
+        if is_older(options.version, OLDEST):
+            notes.append(
+                f"warning: {options.version} is older than {release_name(OLDEST)}, the oldest TiKV that we support"
+            )
+        servers = f"{count(options.pd, 'member')} of PD and {count(options.kv, 'store')} of {options.version}"
+        return [*notes, f"the cluster has {servers}, with {count(options.replicas or 0, 'replica')} of each region"]
+
+    def describe(self) -> dict[str, list[str]]:
+        """Describe the common settings, the changes to the topology, the labels, and the settings of single servers."""
+        topology, labels = self._options.topology, self._options.labels
+        found = {
+            "topology_changes": [*(topology.notes if topology else []), *self._untested_mode()],
+            "labels": as_lines(labels.stores) if labels else [],
+            "own_settings": [f"{node}: {line}" for node, lines in self._own_lines().items() for line in lines],
+        }
+        return super().describe() | {name: lines for name, lines in found.items() if lines}

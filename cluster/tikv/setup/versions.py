@@ -1,0 +1,123 @@
+"""The versions of the programs in images, and whether one follows another.
+
+A tag can be anything. So the programs themselves say their versions.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, Literal
+
+import msgspec
+
+from quorumquake.cluster.tikv.releases import NUMBERS
+from quorumquake.cluster.tikv.setup.layout import PROGRAMS, ClusterLayout
+from quorumquake.harness.config.docker_options import DockerOptions
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+
+Order = Literal["newer", "older", "same", "unknown"]
+RunOnce = Callable[[str, Sequence[str]], Awaitable[str]]  # runs a command of an image, and returns its output
+
+_RELEASE: Final = re.compile(r"^Release Version:\s*(\S+)", re.MULTILINE)
+_COMMIT: Final = re.compile(r"^Git Commit Hash:\s*(\S+)", re.MULTILINE)
+_STAGES: Final = re.compile(r"(alpha|beta|rc)\.?(\d*)")  # their order is that of the alphabet
+
+
+class ProgramVersion(msgspec.Struct, frozen=True):
+    """What a program says of itself; both are empty if it says nothing."""
+
+    release: str = ""
+    commit: str = ""
+
+    @staticmethod
+    def parse(text: str) -> ProgramVersion:
+        """Read the output of ``pd-server -V`` or ``tikv-server -V``."""
+        found = [match[1] if (match := pattern.search(text)) else "" for pattern in (_RELEASE, _COMMIT)]
+        return ProgramVersion(*("" if each == "None" else each for each in found))
+
+    def __str__(self) -> str:
+        """The release without the v that only PD puts before it."""
+        return self.release.removeprefix("v")
+
+
+def compare(old: ProgramVersion, new: ProgramVersion) -> Order:
+    """Return how ``new`` relates to ``old``: ``newer``, ``older``, ``same`` or ``unknown``."""
+    if str(old) == str(new):
+        return "same" if old.commit == new.commit and old.release else "unknown"
+    before, after = NUMBERS.fullmatch(old.release), NUMBERS.fullmatch(new.release)
+    if before is None or after is None:
+        return "unknown"
+    numbers = [[int(each) for each in match.group(1, 2, 3)] for match in (before, after)]
+    if numbers[0] != numbers[1]:
+        return "newer" if numbers[0] < numbers[1] else "older"
+    stages = [(1,) if match[4] is None else _stage(match[4]) for match in (before, after)]
+    if not all(stages) or stages[0] == stages[1]:
+        return "unknown"
+    return "newer" if stages[0] < stages[1] else "older"
+
+
+def _stage(text: str) -> tuple[int, str, int] | tuple[()]:
+    """Return the sort key ``(0, stage, number)`` of a pre-release suffix such as ``rc.2``; empty if it is unknown."""
+    match = _STAGES.fullmatch(text)
+    return (0, match[1], int(match[2] or 0)) if match else ()
+
+
+def check_tags(old: str, new: str) -> None:
+    """Refuse an upgrade whose tags alone show that it changes nothing or is a downgrade.
+
+    Raises:
+        UsageError: the tags are the same, or those of releases in the wrong order.
+    """
+    if old == new:
+        raise UsageError(f"--upgrade-to {new} changes nothing: it is also the --version")
+    if compare(ProgramVersion(old), ProgramVersion(new)) == "older":
+        raise UsageError(f"--upgrade-to {new} is a downgrade from {old}, which TiKV does not support")
+
+
+def refuse_downgrade(
+    layout: ClusterLayout, tag: str, versions: dict[str, tuple[ProgramVersion, ProgramVersion]]
+) -> str:
+    """Return a warning if the versions do not say whether ``tag`` is newer than the cluster's images; else nothing.
+
+    Args:
+        layout: the cluster.
+        tag: the tag of the images to upgrade to.
+        versions: the old and the new version of each program.
+
+    Raises:
+        UsageError: it is a downgrade, or no change.
+    """
+    orders: dict[str, Order] = {role: compare(*pair) for role, pair in versions.items()}
+    for role, order in orders.items():
+        if order == "older":
+            old, new = versions[role]
+            raise UsageError(
+                f"--upgrade-to {tag} is a downgrade, which TiKV does not support: "
+                f"{layout.image(role, tag)} has version {new}, and {layout.image(role)} has {old}"
+            )
+    if set(orders.values()) == {"same"}:
+        raise UsageError(f"--upgrade-to {tag} changes nothing: its images have the version {versions['tikv'][1]}, too")
+    unknown: list[str] = [role for role, order in orders.items() if order == "unknown"]
+    if not unknown:
+        return ""
+    pairs = " and ".join(f"{layout.image(role, tag)} is newer than {layout.image(role)}" for role in unknown)
+    return f"the versions do not say whether {pairs}; TiKV does not support downgrades"
+
+
+async def read_versions(run: RunOnce, layout: ClusterLayout, tag: str) -> dict[str, ProgramVersion]:
+    """Run ``-V`` in the images of PD and TiKV with this tag; return the version by role.
+
+    Raises:
+        EnvironmentFailure: one does not start.
+    """
+    return {role: ProgramVersion.parse(await run(layout.image(role, tag), [PROGRAMS[role], "-V"])) for role in PROGRAMS}
+
+
+async def version_of_tikv(run: RunOnce, options: DockerOptions) -> str:
+    """Return the version that the image of TiKV reports, or else its tag. The start of a store reports a broken one."""
+    with contextlib.suppress(EnvironmentFailure):
+        output = await run(f"{options.kv_image}:{options.version}", [PROGRAMS["tikv"], "-V"])
+        return ProgramVersion.parse(output).release or options.version
+    return options.version

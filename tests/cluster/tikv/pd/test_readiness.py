@@ -1,0 +1,37 @@
+"""Which clusters that do not get ready may be probed for a stall."""
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from quorumquake.cluster.tikv.pd import readiness
+from quorumquake.cluster.tikv.pd.api import PdRegion
+from quorumquake.harness.core.errors import EnvironmentFailure, RegionsNotReady
+
+STORES = (1, 2, 3)
+
+
+@pytest.mark.parametrize(
+    ("lagging", "full", "expected"),
+    [
+        ([(3,), ()], [], RegionsNotReady),
+        ([(3,), (3,)], [], EnvironmentFailure),  # perhaps no message reaches that store
+        ([(3,), ()], [(1, 100)], EnvironmentFailure),
+        ([], [], EnvironmentFailure),
+    ],
+)
+def test_a_replica_is_a_suspect_only_if_its_store_keeps_up_elsewhere(monkeypatch, lagging, full, expected):
+    monkeypatch.setattr(readiness, "READY_S", 0)
+    api = AsyncMock()
+    api.stores.return_value = [SimpleNamespace(state="Up")] * 3
+    api.replicas.return_value = 3
+    api.full_disks.return_value = full
+    api.regions.return_value = [
+        PdRegion(number, b"", b"", STORES, leader=1, healthy=not late, voters=STORES, epoch=(1, 1), lagging=late)
+        for number, late in enumerate(lagging)
+    ]
+    with pytest.raises(EnvironmentFailure, match="not ready") as raised:
+        asyncio.run(readiness.wait_until_ready(api, 3, AsyncMock()))
+    assert raised.type is expected
