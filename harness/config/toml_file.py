@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import math
 import re
 import tomllib
@@ -12,6 +11,7 @@ from typing import Any, BinaryIO, Final
 
 import msgspec
 
+from quorumquake.harness.core.encoding import UTF_16, decode
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import (
     NAME,
@@ -19,11 +19,9 @@ from quorumquake.harness.core.input_limits import (
     TOML_NESTING,
     TOML_SIZE,
     TOML_TABLES,
-    InputLimit,
-    read_limited,
+    read_bytes,
 )
 
-_UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _BEYOND_INTEGERS: Final = 2**63  # TOML's integers have 64 bits
 
 # Possessive groups need no memory for each repetition. Up to Python 3.11.4 they keep the text that their last, failed
@@ -48,11 +46,7 @@ _TOKEN: Final = re.compile(
 _PARTS: Final = re.compile(_PART, re.DOTALL)
 
 
-def _open(path: Path) -> BinaryIO:
-    return path.open("rb")
-
-
-def read_toml(path: Path, open_file: Callable[[Path], BinaryIO] = _open) -> dict[str, Any]:
+def read_toml(path: Path, open_file: Callable[[Path], BinaryIO] | None = None) -> dict[str, Any]:
     """Return the content of a TOML file.
 
     Args:
@@ -62,35 +56,31 @@ def read_toml(path: Path, open_file: Callable[[Path], BinaryIO] = _open) -> dict
     Raises:
         UsageError: it cannot be read, is not TOML in UTF-8, or is beyond a limit on input.
     """
-    return parse_toml(read_text(path, open_file), str(path))
+    return parse_toml(read_bytes(path, TOML_SIZE, open_file), str(path))
 
 
-def read_text(path: Path, open_file: Callable[[Path], BinaryIO] = _open, limit: InputLimit = TOML_SIZE) -> str:
-    """Return the text of a user's file, without a byte order mark.
+def read_text(path: Path) -> str:
+    """Return the text of a TOML file. Raise a UsageError if it cannot be read, is too large, or is not in UTF-8."""
+    return _text_of(read_bytes(path, TOML_SIZE), str(path))
 
-    Raises:
-        UsageError: it cannot be read, is too large, or is not in UTF-8.
-    """
-    try:
-        with open_file(path) as file:
-            data = read_limited(file, path, limit)
-    except OSError as error:
-        raise UsageError(f"cannot read {path}: {error.strerror}") from None
-    if data.startswith(_UTF_16) or b"\0" in data[:4]:
-        raise UsageError(f"{path} is in UTF-16, as some Windows programs write it; save it as UTF-8")
+
+def _text_of(data: bytes, name: str) -> str:
+    """Decode UTF-8, the only encoding that TOML allows."""
     try:
         return data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
-        raise UsageError(f"{path} is not UTF-8 (line {line}); save it as UTF-8") from None
+        problem = "is in UTF-16" if decode(data).encoding == UTF_16 else f"is not UTF-8 (line {line})"
+        raise UsageError(f"{name} {problem}; save it as UTF-8") from None
 
 
-def parse_toml(text: str, name: str) -> dict[str, Any]:
-    """Return the content of a TOML text. ``name`` says in messages which one it is.
+def parse_toml(content: str | bytes, name: str) -> dict[str, Any]:
+    """Return the tables of a TOML text. ``name`` says in messages which one it is.
 
     Raises:
         UsageError: it is not valid, or is beyond a limit on input.
     """
+    text = content if isinstance(content, str) else _text_of(content, name)
     _check_limits(text, name)
     try:
         return tomllib.loads(text.removeprefix("\ufeff"))

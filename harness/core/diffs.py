@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import codecs
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import takewhile
 from pathlib import Path
@@ -11,8 +11,9 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.harness.core.encoding import decode
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.input_limits import DIFF_SIZE, read_limited
+from quorumquake.harness.core.input_limits import DIFF_SIZE, read_bytes
 from quorumquake.harness.core.text import printable
 
 _NO_FILE: Final = "/dev/null"
@@ -76,20 +77,17 @@ class Diff(msgspec.Struct, frozen=True):
         return tuple(file.path for file in self.files)
 
 
-def read_diff(path: Path | str) -> Diff:
-    """Read a diff from a file or a pipe.
+def read_diff(path: Path, say: Callable[[str], None]) -> Diff:
+    """Read a diff from a file or a pipe, and ``say`` if its encoding is a guess.
 
     Raises:
         UsageError: it cannot be read, is no unified diff, or does not describe one change of each file.
     """
-    path = Path(path)
-    try:
-        with path.open("rb") as file:
-            content = read_limited(file, path, DIFF_SIZE)
-    except OSError as error:
-        raise UsageError(f"cannot read the diff {path}: {error.strerror}") from None
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # PowerShell redirects output so
-    return parse_diff(content.decode("utf-16" if is_wide else "utf-8-sig", "replace"), str(path))
+    decoded = decode(read_bytes(path, DIFF_SIZE))
+    diff = parse_diff(decoded.text, str(path))
+    if decoded.assumption:
+        say(f"{path}: assumed {decoded.assumption}")
+    return diff
 
 
 def parse_diff(text: str, name: str) -> Diff:

@@ -9,6 +9,7 @@ import errno
 import os
 import re
 import stat
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -106,6 +107,15 @@ def open_regular(path: Path) -> BinaryIO:
         os.close(fd)
         raise OSError(errno.EINVAL, "not a regular file", str(path))
     return os.fdopen(fd, "rb")
+
+
+def read_bytes(path: Path, limit: InputLimit, open_file: Callable[[Path], BinaryIO] | None = None) -> bytes:
+    """Return the content of a user's file or pipe. Raise a UsageError if it cannot be read or is too large."""
+    try:
+        with open_file(path) if open_file else path.open("rb") as file:
+            return read_limited(file, path, limit)
+    except OSError as error:
+        raise UsageError(f"cannot read {path}: {error.strerror}") from None
 
 
 def read_limited(file: BinaryIO, path: Path, limit: InputLimit) -> bytes:

@@ -16,9 +16,9 @@ from quorumquake.cluster.tikv.topology.manifest import read_manifest
 from quorumquake.cluster.tikv.topology.tiup import is_tiup, read_tiup
 from quorumquake.cluster.tikv.topology.yaml_file import parse_yaml
 from quorumquake.harness.config.deployment import Deployment, Server
-from quorumquake.harness.config.toml_file import read_text
+from quorumquake.harness.core.encoding import decode
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.input_limits import YAML_SIZE
+from quorumquake.harness.core.input_limits import YAML_SIZE, read_bytes
 from quorumquake.harness.core.text import count, listed
 
 _OF_WHOLE_CLUSTER: Final = (
@@ -34,9 +34,12 @@ def read_topology(file: str) -> Deployment:
     Raises:
         UsageError: it is neither, or something in it is wrong.
     """
-    text = read_text(Path(file), limit=YAML_SIZE)
+    decoded = decode(read_bytes(Path(file), YAML_SIZE))
     try:
-        return _deployment(file, _typed(_described(text)))
+        found = _typed(_described(decoded.text))
+        if decoded.assumption:
+            found = found._replace(notes=[*found.notes, f"assumed {decoded.assumption}"])
+        return _deployment(file, found)
     except UsageError as error:
         raise UsageError(f"{file}: {error}") from None
 

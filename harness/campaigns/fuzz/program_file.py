@@ -7,9 +7,10 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.config.toml_file import read_text
 from quorumquake.harness.core import request_steps
+from quorumquake.harness.core.encoding import decode
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
+from quorumquake.harness.core.input_limits import TOML_SIZE, read_bytes
 from quorumquake.harness.core.steps import ENDS, KEYS, MODES_OF_CALL, MOST_TXNS, SET_UPS, SUBSCRIBE, Program, Step
 from quorumquake.harness.core.text import count, either
 
@@ -19,7 +20,7 @@ _MOST_STEPS: Final = 200  # more than are ever drawn
 def read_program(file: Path) -> Program:
     """Return the program in a file. Raises UsageError if it has an unknown word or an impossible step."""
     try:
-        content = msgspec.json.decode(read_text(file))
+        content = msgspec.json.decode(decode(read_bytes(file, TOML_SIZE)).text)
         _require_fields(content, file)
         program = msgspec.convert(content, Program)
     except (msgspec.DecodeError, RecursionError) as error:

@@ -29,7 +29,7 @@ def require_single_requests(tally: RoundsTally) -> None:
 
 def add_diff(tally: RoundsTally, file: str, resumed: Path | None) -> None:
     """Put the diff into the tally of a new search. Raise a UsageError if a continued one had another."""
-    diff = read_diff(Path(file)) if file else None
+    diff = read_diff(Path(file), say) if file else None
     if not resumed:
         tally.diff = diff
     elif diff and diff.files != (tally.diff and tally.diff.files):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import contextlib
 import itertools
 import os
@@ -10,6 +9,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final, TypeVar
 
+from quorumquake.harness.core.encoding import UTF_16, decode
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import INVOKE
 from quorumquake.harness.history.format import Format, Malformed, history_error
@@ -19,7 +19,7 @@ from quorumquake.harness.history.importers.json_file import JsonFile
 from quorumquake.harness.history.importers.names import Given, meanings, role_of
 from quorumquake.harness.history.importers.records import Plain, Syntax, Unusual, as_map
 from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet
-from quorumquake.harness.history.importers.spreadsheet.rows import Table, decode, find_table, read_rows, rows_of_records
+from quorumquake.harness.history.importers.spreadsheet.rows import Table, find_table, read_rows, rows_of_records
 from quorumquake.harness.history.importers.text_log import TextLog
 from quorumquake.harness.history.importers.translation import TranslatedLines, Translation
 from quorumquake.harness.history.importers.words import type_of
@@ -33,7 +33,6 @@ _EDN: Final = re.compile(
     rb"[\s,]*+(?:;|\{[\s,]*+:|#[A-Za-z_:]|[\[(][\s,]*+(?:;|\{[\s,]*+(?::|\Z)|#[A-Za-z_:]|[\])]|\Z))"
 )
 _JSON: Final = re.compile(rb"\s*(?:\[\s*)?\{")
-_UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _WORKBOOK: Final = (b"[Content_Types].xml", b"opendocument.spreadsheet", b"xl/workbook")
 _OLD_WORKBOOK: Final = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
 
@@ -94,7 +93,7 @@ def _table_in(source: Source, given: Given) -> Table | None:
     sample = source.read(0, _SAMPLE)
     if sample.startswith(_OLD_WORKBOOK) or (sample.startswith(b"PK") and any(name in sample for name in _WORKBOOK)):
         raise UsageError(f"{source.name} is a workbook of a spreadsheet program: save the sheet as CSV")
-    return find_table(decode(sample), [name for name, _ in given.fields.values() if name])
+    return find_table(decode(sample).text, [name for name, _ in given.fields.values() if name])
 
 
 def _syntax_of(source: Source) -> Syntax:
@@ -109,7 +108,7 @@ def _syntax_of(source: Source) -> Syntax:
     reason = "neither JSON nor EDN nor another known format"
     if text.startswith(b"JEPSEN"):
         reason = "this is Jepsen's binary file; use the history.edn next to it"
-    elif text.startswith(_UTF_16) or b"\0" in text[:4]:
+    elif decode(sample).encoding == UTF_16:
         reason = "it is in UTF-16, as some Windows programs write it; save it as UTF-8"
     raise history_error(source, len(sample) - len(text), reason)
 

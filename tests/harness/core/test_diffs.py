@@ -88,10 +88,13 @@ def test_undoing_the_edits_gives_the_old_file(tmp_path, old, new, context):
     assert lines == [*old, "a"]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
 def test_a_diff_from_windows_is_the_same(tmp_path, encoding):
-    (tmp_path / "d").write_text(ONE, encoding, newline="\r\n")
-    assert read_diff(tmp_path / "d").files == parse_diff(ONE, "d").files
+    text = ONE.replace("+2", "+zwö")
+    (tmp_path / "d").write_text(text, encoding, newline="\r\n")
+    said = []
+    assert read_diff(tmp_path / "d", said.append).files == parse_diff(text, "d").files
+    assert ["Windows-1252" in line for line in said] == ([True] if encoding == "cp1252" else [])
 
 
 def test_commits_may_follow_each_other_unless_they_change_one_file():
@@ -123,7 +126,7 @@ def test_a_damaged_diff_is_refused(text, words):
 
 def test_a_missing_file_is_refused(tmp_path):
     with pytest.raises(UsageError, match=r"no\.diff"):
-        read_diff(tmp_path / "no.diff")
+        read_diff(tmp_path / "no.diff", print)
 
 
 QUOTING = f"Change\n\nI first tried this:\n\n{ONE}\nIt is not part of this commit."

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import bisect
-import codecs
 import csv
 import io
 import itertools
@@ -16,6 +15,7 @@ from unicodedata import normalize
 import msgspec
 import numpy as np
 
+from quorumquake.harness.core.encoding import decode
 from quorumquake.harness.core.input_limits import LINE, NAME, SHEET_COLUMNS, SHEET_LINES
 from quorumquake.harness.history.importers.names import meanings
 from quorumquake.harness.history.importers.records import Syntax, as_map
@@ -161,23 +161,6 @@ def _shared(cells: Sequence[str]) -> Sequence[str]:
     return list(map(dict[str, str]().setdefault, cells, cells))
 
 
-def decode(data: bytes, source: Source | None = None) -> str:
-    """Decode bytes as UTF-16, UTF-8 or Windows-1252.
-
-    Without ``source`` the bytes are a sample, which may end in the middle of a character.
-    """
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return data.decode("utf-16", "replace")
-    if data[1:2] == b"\0" or data[:1] == b"\0":
-        return data.decode("utf-16-le" if data[1:2] == b"\0" else "utf-16-be", "replace")
-    try:
-        return data.decode("utf-8-sig", "replace" if source is None else "strict")
-    except UnicodeDecodeError:
-        assert source is not None
-        source.assume("Windows-1252 instead of UTF-8")
-        return data.decode("cp1252", "replace")
-
-
 def find_table(sample: str, given: Sequence[str]) -> Table | None:
     """Return the separator and the header row that give the most known columns; None if the text is no table.
 
@@ -229,7 +212,10 @@ def _check_lines(source: Source) -> None:
 def read_rows(source: Source, table: Table) -> tuple[list[str], Body]:
     """Return the header, and the rows with data. A column without a name is called ``#3``."""
     _check_lines(source)
-    text = decode(source.read(0, source.size), source)
+    decoded = decode(source.read(0, source.size))
+    text = decoded.text
+    if decoded.assumption:
+        source.assume(decoded.assumption)
     separator, top = table
     reader = Rows(text, separator)
     *above, header = map(_cleaned, reader.take(top + 1))

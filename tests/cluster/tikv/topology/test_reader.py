@@ -22,8 +22,8 @@ def manifest(tikv="", pd="", spec="version: v8.5.4"):
 
 @pytest.fixture
 def read(tmp_path):
-    def read_text(text):
-        (file := tmp_path / "mine.yaml").write_bytes(text.encode())
+    def read_text(text, encoding="utf-8"):
+        (file := tmp_path / "mine.yaml").write_bytes(text.encode(encoding))
         return read_topology(str(file))
 
     return read_text
@@ -63,6 +63,13 @@ tikv_servers:
 )
 def test_scalars_mean_what_they_mean_to_tiup(read, written, value):
     assert read(f"server_configs:\n  tikv:\n    key: {written}\n{SERVERS}").tikv == {"key": value}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "cp1252"])
+def test_a_file_from_windows_has_the_same_values_and_a_guess_is_noted(read, encoding):
+    found = read(f"server_configs:\n  tikv:\n    key: Köln\n{SERVERS}", encoding)
+    assert found.tikv == {"key": "Köln"}
+    assert any("Windows-1252" in note for note in found.notes) == (encoding == "cp1252")
 
 
 def test_anchors_a_byte_order_mark_and_windows_lines(read):

@@ -149,3 +149,9 @@ def test_a_field_is_ignored_only_if_one_build_may_lack_it(versions, is_ignored):
 @pytest.mark.parametrize(("other", "has_feed"), [("8.5.3", False), ("8.1.2", True)])
 def test_no_build_gets_the_feed_if_one_has_a_known_panic_there(other, has_feed):
     assert ("subscribe" not in left_out(["8.5.4", other], (), replicas=1, has_ttl=False)) == has_feed
+
+
+def test_a_program_that_powershell_has_saved_is_the_same(tmp_path):
+    example = EXAMPLES / "deleted-key-ttl.json"
+    (tmp_path / "program.json").write_text(example.read_text(), "utf-16", newline="\r\n")
+    assert read_program(tmp_path / "program.json") == read_program(example)

@@ -8,11 +8,12 @@ import io
 import random
 from collections.abc import Callable
 
+from quorumquake.harness.core.encoding import decode
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.importers.detection import format_of, with_meaning
 from quorumquake.harness.history.importers.names import Given
-from quorumquake.harness.history.importers.spreadsheet.rows import decode, find_table
+from quorumquake.harness.history.importers.spreadsheet.rows import find_table
 from quorumquake.harness.history.source import Source
 
 OPERATIONS = [
@@ -124,7 +125,7 @@ def _draw_clock(draw: random.Random) -> Callable[[int], str]:
 
 def readings(content: bytes, given: dict[str, str], *, others: bool = True) -> list[object]:
     """Return all that the reader makes of a table, also in the ``others`` of its readings."""
-    table = find_table(decode(content[: 1 << 16]), [])
+    table = find_table(decode(content[: 1 << 16]).text, [])
     if table is None:
         return []
     try:

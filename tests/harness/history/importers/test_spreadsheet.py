@@ -339,6 +339,8 @@ SMALL = table("0,write,1,ok,1,2", "1,read,1,ok,3,4")
     [
         SMALL.encode("utf-8-sig"),
         SMALL.encode("utf-16"),
+        SMALL.encode("utf-16-le"),
+        SMALL.encode("utf-16-be"),
         SMALL.replace("\n", "\r\n").encode(),
         SMALL.replace("\n", "\r").encode(),
         SMALL.replace("\n", "\n\n").encode(),
