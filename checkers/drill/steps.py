@@ -5,7 +5,6 @@ A step names a setting only if the failure is one in which that timer runs, and 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
@@ -14,7 +13,9 @@ from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.harness.core.drill_record import Event, Regions, Started
 from quorumquake.harness.core.drill_table import Seconds, Step
+from quorumquake.harness.core.durations import parse_duration
 from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.time import SECOND
 
 _SILENCES_STORE: Final = ("store-dies", "store-freezes", "store-cut-off", "zone-lost")
 _SILENCES_PD: Final = ("pd-dies", "pd-cut-off", "zone-lost")
@@ -37,9 +38,6 @@ _STORE_HEARTBEAT: Final = "raftstore.pd-store-heartbeat-tick-interval"
 _ROUND: Final = 30
 _ROUNDS: Final = 7
 
-_PART: Final = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(ms|s|m|h|$)")
-_UNITS: Final = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "": 1}
-
 
 class _Settings:
     """The timers of a drill. Each method returns the settings that explain a wait, or nothing."""
@@ -49,8 +47,7 @@ class _Settings:
 
     def _value(self, name: str) -> float:
         """Return a number, or a time in seconds; 0 if it is missing, or differs between the servers."""
-        text = self._texts.get(name, "")
-        return 0 if _PART.sub("", text) else sum(float(part) * _UNITS[unit] for part, unit in _PART.findall(text))
+        return (parse_duration(self._texts.get(name, "")) or 0) / SECOND
 
     def _if_within(self, wait: Seconds, low: float, high: float, *names: str) -> str:
         fits = all(map(self._value, names)) and low - _SLACK_S <= wait.least and wait.most <= high + _SLACK_S

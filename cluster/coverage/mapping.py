@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import hashlib
 import posixpath
-import re
 import struct
 import zlib
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from functools import cached_property
 from typing import Final, NamedTuple
+
+from quorumquake.harness.system.version_numbers import version_numbers
 
 MAP_SECTION: Final = "__llvm_covmap"
 
@@ -105,8 +106,8 @@ class CoverageMap:
         self._section = section
         self._units = dict(_units(section(MAP_SECTION)))
         self.paths = {path for paths in self._units.values() for path in paths if path}
-        rust = re.search(rb"rustc version (\d+)\.(\d+)", section(".comment"))
-        self.rust = (int(rust[1]), int(rust[2])) if rust else (0, 0)
+        compiler = section(".comment").partition(b"rustc version ")[2]
+        self.rust = version_numbers(compiler.decode("latin-1"))[:2] or (0, 0)
         # Only the first fields of the header and of a record are the same in all versions.
         records = section("__llvm_prf_data")
         magic, version, count, padding, self.counters = _RAW_HEADER.unpack_from(sample)

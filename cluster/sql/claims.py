@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from quorumquake.harness.config.option_types import ISOLATION_LEVELS
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.system.version_numbers import version_numbers
 
 READ_UNCOMMITTED, READ_COMMITTED, REPEATABLE_READ, SERIALIZABLE = ISOLATION_LEVELS
 POSTGRESQL = "PostgreSQL"
@@ -143,7 +144,7 @@ def claims_of(server: str) -> dict[str, LevelClaim]:
     Raises:
         UsageError: the table has no row for this product and version, or for those that it resembles.
     """
-    version = tuple(map(int, re.findall(r"\d+", _resembled(server))))
+    version = version_numbers(_resembled(server))
     rows = [row for row in CLAIMS if row.product == product_of(server) and (row.since <= version or not version)]
     if not rows:
         oldest = (f"{row.product} {'.'.join(map(str, row.since))}" for row in CLAIMS if row.level == READ_COMMITTED)

@@ -6,16 +6,15 @@ the sources at the tag of each release from ``OLDEST`` on. ``checkers/shipped/fi
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.version_numbers import parse_version
 
 Release = tuple[int, int, int]
 Firsts = tuple[Release, ...]  # the first release in each line that got a backport, and then the first one of all others
 
-NUMBERS: Final = re.compile(r"v?(\d+)\.(\d+)\.(\d+)(?:-(.+))?")
 OLDEST: Final[Release] = (7, 5, 0)  # that we support: we have compared our code with its sources
 
 # The first release with each way to commit or to read.
@@ -195,8 +194,8 @@ FAILPOINTS: Final = frozenset((*_OLD_FAILPOINTS.split(), *FAILPOINTS_SINCE))
 
 def release_of(version: str) -> Release | None:
     """Return the numbers of a version, or of the tag of an image; None for a word such as ``nightly``."""
-    match = NUMBERS.fullmatch(version.partition("+")[0])
-    return (int(match[1]), int(match[2]), int(match[3])) if match else None
+    parsed = parse_version(version)
+    return parsed.numbers if parsed and parsed.has_patch else None
 
 
 def is_older(version: str, release: Release) -> bool:
@@ -224,13 +223,13 @@ def _is_before(version: str, firsts: Firsts) -> bool:
 
 def has_call(version: str, kind: str, calls: Mapping[str, Release] = CALLS_SINCE) -> bool:
     """Return whether a TiKV of this version certainly has one of the calls."""
-    release, since = release_of(version), calls[kind]
-    if release is None:
+    parsed, since = parse_version(version), calls[kind]
+    if parsed is None or not parsed.has_patch:
         return False
-    if "-" not in version.partition("+")[0]:
-        return release >= since
+    if not parsed.suffix:
+        return parsed.numbers >= since
     # 9.0.0-beta.1 is older than 8.5.6, so a preview says nothing about a call that came in a patch release.
-    return release > since and since[2] == 0
+    return parsed.numbers > since and since[2] == 0
 
 
 def release_name(release: Release) -> str:

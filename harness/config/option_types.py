@@ -15,6 +15,7 @@ import msgspec
 from quorumquake.harness.config.cluster_choice import CLUSTER_FORMS, checked_cluster
 from quorumquake.harness.config.database_url import DATABASE_URLS, take_password
 from quorumquake.harness.core.disasters import PreludeStep
+from quorumquake.harness.core.durations import parse_duration
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.time import SECOND
@@ -192,24 +193,21 @@ def _columns(value: Any) -> dict[str, str]:
     return value if isinstance(value, dict) else _pairs(re.split(r",(?=[^,=]+=)", value))
 
 
-_SECONDS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0, None: 1.0}
-_LONGEST_S: Final = 30 * 86_400
-
-
-def _seconds(value: Any) -> float:
-    match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)?", str(value).strip())
-    seconds = float(match[1]) * _SECONDS[match[2]] if match else 0.0
-    if not 0 < seconds <= _LONGEST_S:
-        raise ValueError
-    return seconds
-
-
-_LEAST_MEMORY: Final = 64 << 20  # the program itself needs this much
+_LONGEST_NS: Final = 30 * 86_400 * SECOND
 
 
 def _moment(value: Any) -> int:
     """Convert a time such as ``12.5s`` to nanoseconds. Unlike a duration it may be 0."""
-    return 0 if re.fullmatch(r"0(\.0+)?\s*(ms|s|m|h|d)?", str(value).strip()) else round(_seconds(value) * SECOND)
+    if (time_ns := parse_duration(value)) is None or time_ns > _LONGEST_NS:
+        raise ValueError
+    return time_ns
+
+
+def _seconds(value: Any) -> float:
+    return _within(_moment(value), 1, _LONGEST_NS) / SECOND
+
+
+_LEAST_MEMORY: Final = 64 << 20  # the program itself needs this much
 
 
 def _bytes(value: Any) -> int:

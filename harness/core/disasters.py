@@ -6,6 +6,9 @@ import re
 from collections.abc import Iterable
 from typing import Final, Literal, NamedTuple
 
+from quorumquake.harness.core.durations import parse_duration
+from quorumquake.harness.core.time import SECOND
+
 DISASTER: Final = "disaster"  # a kind of fault
 SITE_LINK: Final = "site-link"  # another one: the link to the servers that the disaster will spare
 ALL_DISASTERS: Final = "disasters"  # stands for all of them in ``--only``
@@ -69,7 +72,8 @@ def disaster_among(failures: Iterable[str] | None) -> Disaster | None:
 LINKS: Final = ("up", "uneven", "lag", "cut")
 ORDERS: Final = ("split", "merge", "members")
 ACTIONS: Final = (*LINKS, *ORDERS, "rest", "ahead")
-_STEP: Final = re.compile(rf"({'|'.join(ACTIONS)})(?::({'|'.join(STATES)}))?(?::(\d{{1,3}}(?:\.\d{{1,3}})?)s)?")
+_TOO_LONG_NS: Final = 1000 * SECOND  # for the wait of a step
+_STEP: Final = re.compile(rf"({'|'.join(ACTIONS)})(?::({'|'.join(STATES)}))?(?::(\d[^:]*[a-z]))?")
 
 
 class PreludeStep(NamedTuple):
@@ -90,4 +94,8 @@ class PreludeStep(NamedTuple):
         """Read a step such as ``cut:async``, ``rest:20s`` or ``lag:sync:30s``. Raises ValueError."""
         if not (found := _STEP.fullmatch(text)):
             raise ValueError(text)
-        return PreludeStep(found[1], found[2] or "", float(found[3]) if found[3] else None)
+        if not found[3]:
+            return PreludeStep(found[1], found[2] or "")
+        if (wait_ns := parse_duration(found[3])) is None or wait_ns >= _TOO_LONG_NS:
+            raise ValueError(text)
+        return PreludeStep(found[1], found[2] or "", wait_ns / SECOND)

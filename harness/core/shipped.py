@@ -13,6 +13,7 @@ import msgspec
 
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.text import listed
+from quorumquake.harness.system.version_numbers import Version, parse_version
 
 Component = Literal["TiKV", "PD", "client-go", "client-rust", "PostgreSQL"]
 # The gravest harm comes first. docs/findings.md explains each.
@@ -21,8 +22,7 @@ Trials = Literal["runs", "programs"]  # the two sorts of rounds in a search
 
 PAGE: Final = "docs/findings.md"
 _LIST: Final = Path(__file__).parents[2] / "checkers" / "shipped" / "findings.toml"
-# A release, a preview, or the pseudo-version of a Go module, which has the time of its commit.
-_VERSION: Final = re.compile(r"v?(\d+)\.(\d+)(?:\.(\d+))?(?:-(?:(?:.+\.)?(\d{14})-[0-9a-f]{12}|.+))?")
+_PSEUDO_VERSION: Final = re.compile(r"(?:.+\.)?(\d{14})-[0-9a-f]{12}")  # its suffix has the time of the commit
 
 
 class Symptom(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -97,7 +97,7 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def affects(self, version: str) -> bool:
         """Return whether a version of the component, or the tag of an image, certainly has the bug."""
-        return _parsed(version) is not None and self.is_expected_in(version)
+        return parse_version(version) is not None and self.is_expected_in(version)
 
     def is_expected_in(self, version: str) -> bool:
         """Return whether the bug is no news in a version. If it has no fix, that holds for ``nightly`` too."""
@@ -105,14 +105,14 @@ class ShippedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def spares(self, version: str) -> bool:
         """Return whether a version certainly lacks the bug, because it is too old or has the fix."""
-        tested = _parsed(version)
+        tested = parse_version(version)
         if tested is None or self.is_expected_in(version):
             return False
         if is_before(version, self.since):
             return True
         fix = _entry_for(tested, self.fixed_in)
-        is_preview = "-" in tested[0] and not (tested[4] and fix[4])
-        return not is_preview or _numbers(tested) > _numbers(fix)
+        is_preview = tested.suffix and not (_commit_time(tested) and _commit_time(fix))
+        return not is_preview or tested.numbers > fix.numbers
 
     def resemblance(self, versions: Sequence[str] = ()) -> Recognition | None:
         """Return the label of an anomaly that has only the symptom; None if none of these versions can have the bug."""
@@ -143,30 +143,28 @@ def shipped_findings() -> Mapping[str, ShippedFinding]:
 
 def is_before(version: str, firsts: Sequence[str]) -> bool:
     """Return whether a version is certainly older than a change. ``firsts`` has its first version in each line."""
-    tested = _parsed(version)
+    tested = parse_version(version)
     if tested is None or not firsts:
         return False
     first = _entry_for(tested, firsts)
-    if tested[4] and first[4]:
-        return tested[4] < first[4]
+    if _commit_time(tested) and _commit_time(first):
+        return _commit_time(tested) < _commit_time(first)
     # Many nightly builds share a version, such as 9.0.0-beta.2. So a preview of that release may have the change.
-    return _numbers(tested) < _numbers(first)
+    return tested.numbers < first.numbers
 
 
 def numbers_of(version: str) -> tuple[int, ...]:
     """Return the three numbers of a version; none for a word such as ``nightly``."""
-    return _numbers(tested) if (tested := _parsed(version)) else ()
+    return tested.numbers if (tested := parse_version(version)) else ()
 
 
-def _entry_for(tested: re.Match[str], firsts: Sequence[str]) -> re.Match[str]:
+def _entry_for(tested: Version, firsts: Sequence[str]) -> Version:
     """Return the entry in the tested line of releases, or else the newest one."""
-    entries = [found for found in map(_parsed, firsts) if found]
-    return max([each for each in entries if each.group(1, 2) == tested.group(1, 2)] or entries, key=_numbers)
+    entries = [entry for entry in map(parse_version, firsts) if entry]
+    in_line = [entry for entry in entries if entry.numbers[:2] == tested.numbers[:2]]
+    return max(in_line or entries, key=lambda entry: entry.numbers)
 
 
-def _parsed(version: str) -> re.Match[str] | None:
-    return _VERSION.fullmatch(version.partition("+")[0])
-
-
-def _numbers(version: re.Match[str]) -> tuple[int, ...]:
-    return tuple(int(each or 0) for each in version.group(1, 2, 3))
+def _commit_time(version: Version) -> str:
+    """Return the time in the pseudo-version of a Go module; empty for any other version."""
+    return found[1] if (found := _PSEUDO_VERSION.fullmatch(version.suffix)) else ""

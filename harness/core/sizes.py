@@ -1,4 +1,7 @@
-"""Reads sizes, in options and in the settings of servers."""
+"""Reads sizes, in options and in the settings of servers.
+
+This is our own code, because humanfriendly refuses ``1e9`` and ``.5G``, and takes ``3 bananas`` for three bytes.
+"""
 
 from __future__ import annotations
 

@@ -15,6 +15,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from quorumquake.harness.system.version_numbers import version_numbers
+
 PROGRAM_NAME: Final = "client-go"
 GO_SOURCES: Final = Path(__file__).parents[2] / "cluster" / "go"
 PACKAGED: Final = Path(__file__).parent / "built"  # a folder that only the wheels for a platform have
@@ -91,11 +93,6 @@ def _version_of(go: str) -> str:
         return run_go([go, "env", "GOVERSION"], {}).stdout.strip().removeprefix("go")
     except OSError:
         return ""
-
-
-def version_numbers(version: str) -> list[int]:
-    """Return the numbers of a version, by which versions can be compared."""
-    return [int(number) for number in re.findall(r"\d+", version)[:3]]
 
 
 def run_go(command: list[str], variables: Mapping[str, str], **options: Any) -> subprocess.CompletedProcess[str]:

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorumquake.cluster.tikv.settings.leases import milliseconds
-from quorumquake.cluster.tikv.settings.timers import duration_ms, positive_number
-from quorumquake.cluster.tikv.settings.values import Table, value_at
+from quorumquake.cluster.tikv.settings.timers import positive_number
+from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at
 from quorumquake.harness.core import leaks
 from quorumquake.harness.core.stall_bound import MARGIN
 
@@ -56,5 +55,6 @@ def longest_leak_timers(stores: Sequence[Table]) -> LeakTimers:
 
 def _wait_ms(settings: Table, name: str, default_ms: int) -> int:
     """Return a duration of pessimistic transactions, which may also be a number of milliseconds."""
-    value = value_at(settings, f"pessimistic-txn.{name}", default_ms)
-    return value if isinstance(value, int) else round(milliseconds(value))
+    key = f"pessimistic-txn.{name}"
+    value = value_at(settings, key, default_ms)
+    return value if isinstance(value, int) else duration_ms(settings, key, "")

@@ -7,16 +7,12 @@ followers' clocks are fast, the old leader then still serves reads when a new on
 
 from __future__ import annotations
 
-import re
 from typing import Any, Final
 
-from quorumquake.cluster.tikv.settings.values import Table, value_at
+from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at
 
 LEASE: Final = "raftstore.raft-store-max-leader-lease"
 DRIFT_PERCENT: Final = 2  # the most that the fault clock-drift makes a clock fast or slow
-
-_UNITS_MS: Final = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms": 1, "us": 0.001, "ns": 1e-6}
-_PART: Final = re.compile(r"((?:\d+(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d\d?)?) *(ms|us|ns|d|h|m|s)")
 
 
 def settings_for_tick(tick_ms: int) -> dict[str, Any]:
@@ -34,7 +30,7 @@ def settings_for_tick(tick_ms: int) -> dict[str, Any]:
 def longest_safe_lease_ms(settings: Table) -> int:
     """Return the longest lease that ends on a slow clock before the quickest election on a fast one."""
     ticks = value_at(settings, "raftstore.raft-election-timeout-ticks", 10)
-    tick_ms = milliseconds(value_at(settings, "raftstore.raft-base-tick-interval", "1s"))
+    tick_ms = duration_ms(settings, "raftstore.raft-base-tick-interval", "1s")
     election_ms = (ticks - 1) * tick_ms if isinstance(ticks, int) else 0  # TiKV refuses another type
     return int(election_ms * (100 - DRIFT_PERCENT) / (100 + DRIFT_PERCENT))
 
@@ -42,11 +38,6 @@ def longest_safe_lease_ms(settings: Table) -> int:
 def why_no_drift(settings: Table) -> str:
     """Return why a drift of clocks could make a correct TiKV with these settings read stale data; else nothing."""
     longest_ms = longest_safe_lease_ms(settings)
-    if milliseconds(value_at(settings, LEASE, "9s")) <= longest_ms:
+    if duration_ms(settings, LEASE, "9s") <= longest_ms:
         return ""
     return f'the lease of the stores allows no drift; it needs {LEASE} = "{longest_ms}ms" or less'
-
-
-def milliseconds(duration: object) -> float:
-    """Read a duration as TiKV and PD write it, such as ``1m30s``."""
-    return sum(float(number) * _UNITS_MS[unit] for number, unit in _PART.findall(str(duration).replace("µ", "u")))

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorumquake.cluster.tikv.settings.leases import milliseconds
-from quorumquake.cluster.tikv.settings.values import Table, value_at
+from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at
 
 STORE_DOWN_TIME: Final = "max-store-down-time"  # of PD; it changes only while such an outage lasts
 SHORT_DOWN_TIME: Final = "25s"  # PD calls a store disconnected after 20 s
@@ -17,7 +16,7 @@ def replacement_timers(settings: Table) -> dict[str, str]:
     Other runs must keep the defaults: the check for stale peers also wakes hibernating followers, which hides stalls.
     """
     ticks = value_at(settings, "raftstore.raft-election-timeout-ticks")
-    tick_ms = milliseconds(value_at(settings, "raftstore.raft-base-tick-interval", "1s"))
+    tick_ms = duration_ms(settings, "raftstore.raft-base-tick-interval", "1s")
     check_ms = round(2 * tick_ms * (ticks if isinstance(ticks, int) else 10))
     checks = {
         "peer-stale-state-check-interval": 1,

@@ -7,8 +7,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.tikv.settings.leases import milliseconds
-from quorumquake.cluster.tikv.settings.values import Table, value_at
+from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at
+from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.stall_bound import Timers
 
 _QUOTAS: Final = ("cpu-time", "write-bandwidth", "read-bandwidth")  # 0 turns each off
@@ -20,7 +20,7 @@ def timers_of(tikv: Table, pd: Table) -> Timers:
     most_ticks = positive_number(tikv, "raftstore.raft-max-election-timeout-ticks", 2 * ticks)
     has_resolved_ts = value_at(tikv, "resolved-ts.enable", default=True)
     hibernates = value_at(tikv, "raftstore.hibernate-regions", default=True)
-    has_quota = any(str(value_at(tikv, f"quota.foreground-{name}", 0)).strip("0.KMGiB ") for name in _QUOTAS)
+    has_quota = any(parse_size(value_at(tikv, f"quota.foreground-{name}", 0)) != 0 for name in _QUOTAS)
     return Timers(
         election_ms=most_ticks * duration_ms(tikv, "raftstore.raft-base-tick-interval", "1s"),
         heartbeat_ms=duration_ms(tikv, "raftstore.pd-store-heartbeat-tick-interval", "10s"),
@@ -56,8 +56,3 @@ def positive_number(settings: Table, key: str, default: int) -> int:
     """Return a setting for which 0 means the default. A server refuses another type."""
     value = value_at(settings, key)
     return value if isinstance(value, int) and value > 0 else default
-
-
-def duration_ms(settings: Table, key: str, default: str) -> int:
-    """Return a setting that is a duration."""
-    return round(milliseconds(value_at(settings, key, default)))

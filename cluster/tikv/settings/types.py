@@ -27,6 +27,7 @@ def _is_count(value: Any) -> bool:
     return type(value) is int and value >= 0
 
 
+# A server accepts fewer spellings of sizes and durations than our readers do.
 _AMOUNT: Final = r"\+?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d+)?"
 _NUMBER: Final = _Type("a whole number", lambda value: type(value) is int)
 _BOOLEAN: Final = _Type("true or false", lambda value: type(value) is bool)

@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from quorumquake.harness.config.toml_file import toml_value
+from quorumquake.harness.core.durations import parse_duration
+from quorumquake.harness.core.time import MILLISECOND
 
 Table = Mapping[str, Any]
 
@@ -44,3 +46,8 @@ def table_with(key: str, value: Any) -> dict[str, Any]:
     """Return the settings that have only this key."""
     name, dot, rest = key.partition(".")
     return {name: table_with(rest, value) if dot else value}
+
+
+def duration_ms(settings: Table, key: str, default: str) -> int:
+    """Return a setting that is a duration; 0 if it is none, which the server refuses."""
+    return round((parse_duration(value_at(settings, key, default)) or 0) / MILLISECOND)

@@ -12,10 +12,10 @@ from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.cluster.tikv.releases import NUMBERS
 from quorumquake.cluster.tikv.setup.layout import PROGRAMS, ClusterLayout
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.system.version_numbers import parse_version
 
 Order = Literal["newer", "older", "same", "unknown"]
 RunOnce = Callable[[str, Sequence[str]], Awaitable[str]]  # runs a command of an image, and returns its output
@@ -46,13 +46,12 @@ def compare(old: ProgramVersion, new: ProgramVersion) -> Order:
     """Return how ``new`` relates to ``old``: ``newer``, ``older``, ``same`` or ``unknown``."""
     if str(old) == str(new):
         return "same" if old.commit == new.commit and old.release else "unknown"
-    before, after = NUMBERS.fullmatch(old.release), NUMBERS.fullmatch(new.release)
-    if before is None or after is None:
+    before, after = parse_version(old.release), parse_version(new.release)
+    if not (before and after and before.has_patch and after.has_patch):
         return "unknown"
-    numbers = [[int(each) for each in match.group(1, 2, 3)] for match in (before, after)]
-    if numbers[0] != numbers[1]:
-        return "newer" if numbers[0] < numbers[1] else "older"
-    stages = [(1,) if match[4] is None else _stage(match[4]) for match in (before, after)]
+    if before.numbers != after.numbers:
+        return "newer" if before.numbers < after.numbers else "older"
+    stages = [_stage(version.suffix) if version.suffix else (1,) for version in (before, after)]
     if not all(stages) or stages[0] == stages[1]:
         return "unknown"
     return "newer" if stages[0] < stages[1] else "older"

@@ -18,7 +18,7 @@ _Verdict = Literal["holds", "broken", "unknown"]
 _FORM: Final = re.compile(r"(?:([\w-]+) *: *)?([\w-]+) *(<=?) *(\S+)")
 _BOUNDS: Final = {  # by unit: how a bound is written, and an example
     "transfers": (r"[0-9]{1,15}", "a number of transfers, such as 10"),
-    "seconds": (r"[0-9.]+(ms|s|m|h)", "a time with its unit, such as 30s or 200ms"),
+    "seconds": (r"[0-9.].*[a-z]", "a time with its unit, such as 30s or 200ms"),
     "share": (r"(100|[0-9]{1,2}(\.[0-9]+)?)%", "a percentage, such as 5%"),
 }
 _PREDICATES: Final = {  # by column: what a failure did, with a place for the figure

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import re
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
@@ -26,6 +25,7 @@ from quorumquake.harness.run.fault_planning import make_schedule, topology_of
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
 from quorumquake.harness.run.scenario import Scenario, scenario_of
 from quorumquake.harness.run.stored import features_of
+from quorumquake.harness.system.version_numbers import parse_version
 from quorumquake.nemesis.clock_faults import StaleLease
 from quorumquake.nemesis.registry import Selection, is_own, names_of, select, why_unavailable
 from quorumquake.nemesis.schedule import Schedule, thinned
@@ -57,7 +57,6 @@ _WITHOUT_SETTING: Final = {
 }
 # The kinds that need disks, although their nemesis alone gives the nodes none.
 _NEED_DISKS: Final = {kind.name for row in TABLE if not needs_disks(row.name) for kind in row.kinds if kind.disk}
-_RELEASE: Final = re.compile(r"v?(\d+\.\d+\.\d+)")
 
 
 def options_in_docker(spec: RunSpec, description: Any, typed: Mapping[str, Any]) -> dict[str, Any]:
@@ -95,8 +94,10 @@ def _servers_like(description: Any, *, is_ours: bool) -> dict[str, Any]:
             return {"pd-image": pd.rpartition(":")[0], "kv-image": kv_image, "version": version, "kv": len(stores)}
         case {"stores": stores}:
             versions = set(store_versions(stores))
-            release = _RELEASE.fullmatch(versions.pop()) if len(versions) == 1 else None
-            return {"version": f"v{release[1]}"} if release else {}
+            version = parse_version(versions.pop()) if len(versions) == 1 else None
+            if version is None or version.suffix or not version.has_patch:
+                return {}
+            return {"version": "v{}.{}.{}".format(*version.numbers)}
         case _:
             return {}
 

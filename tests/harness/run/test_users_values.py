@@ -7,9 +7,9 @@ import pytest
 import yaml
 
 from quorumquake.cluster.api.facilities import notes_of
-from quorumquake.cluster.tikv.settings.leases import milliseconds
 from quorumquake.cluster.tikv.settings.machine_share import Machine
 from quorumquake.cluster.tikv.settings.values import each_setting
+from quorumquake.harness.core.durations import parse_duration
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.run.clusters import without_engine
@@ -124,7 +124,7 @@ def test_rare_spellings_that_the_servers_take(plan):
         pd_config="quota-backend-bytes = '8gb'\nelection-interval = '3000000000ns'",
         kv_config="pessimistic-txn.wait-for-lock-timeout = 1000\nraftstore.snap-gc-timeout = '1h 30m'",
     )
-    assert (parse_size("8gb"), milliseconds(".5s"), milliseconds("3000000000ns")) == (8 * GIB, 500, 3000)
+    assert (parse_size("8gb"), parse_duration(".5s"), parse_duration("3000ns")) == (8 * GIB, 500_000_000, 3000)
 
 
 @pytest.mark.parametrize(

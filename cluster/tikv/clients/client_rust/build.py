@@ -28,7 +28,8 @@ from quorumquake.cluster.tikv.clients.build_cache import (
 )
 from quorumquake.cluster.tikv.clients.checkout import Checkout
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.system.go_program import cache_folder, version_numbers
+from quorumquake.harness.system.go_program import cache_folder
+from quorumquake.harness.system.version_numbers import version_numbers
 
 SOURCES: Final = Path(__file__).parent / "program"
 _LIBRARY: Final = "client-rust"

@@ -12,7 +12,8 @@ from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.drill import Lookout
 from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
 from quorumquake.cluster.tikv.pd.two_sites import members_among, stores_among
-from quorumquake.cluster.tikv.settings.timers import duration_ms, positive_number
+from quorumquake.cluster.tikv.settings.timers import positive_number
+from quorumquake.cluster.tikv.settings.values import duration_ms
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster
 from quorumquake.harness.core.disaster_record import Recovered, Struck
