@@ -26,7 +26,7 @@ from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.output_kinds import PAGE
-from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
+from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.text import count, duration, either, instant, length, listed, period, printable
@@ -34,9 +34,11 @@ from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
-from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
+from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.outcomes.known import entries_of
-from quorumquake.harness.outcomes.older_sentences import with_facts
+from quorumquake.harness.stored.formats import Content
+from quorumquake.harness.stored.results import RESULTS_FILE
+from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.harness.system.parallel import compute_both
 from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.reports import fault_wording, model_table, wording
@@ -83,7 +85,13 @@ Sections = Callable[[Results, RunFolder], Sequence[Section]]  # returns what the
 
 
 def write_run_report(
-    folder: RunFolder, history: History, sections: Sections, trace_url: str = "", warning: str = ""
+    folder: RunFolder,
+    history: History,
+    sections: Sections,
+    *,
+    trace_url: str = "",
+    warning: str = "",
+    results: Results | None = None,
 ) -> Path:
     """Write ``report.html`` into a run folder and return its path.
 
@@ -91,8 +99,8 @@ def write_run_report(
         UsageError: the options or the results of the run are damaged.
         EnvironmentFailure: the report cannot be written.
     """
-    spec = _read(folder.spec, dict[str, Any]) or {}
-    results = with_facts(_read(folder.results, Results) or Results(), folder.results)
+    spec = SPEC_FILE.read(folder.spec, Content) or {}
+    results = results or RESULTS_FILE.read(folder.results, Results) or Results()
     results.warnings += [warning] if warning else []
     spec |= {"trace_url": trace_url} if trace_url else {}
     added = sections(results, folder)
@@ -110,7 +118,7 @@ def write_run_report(
 
 def write_epoch_report(epoch: EpochFolder, results: Results, history: History, sections: Sections) -> Path:
     """Write the report on one epoch of a long run into its folder, and return its path."""
-    spec = _read(epoch.run.spec, dict[str, Any])
+    spec = SPEC_FILE.read(epoch.run.spec, Content)
     facts = {"epoch": str(epoch.number), **run_facts(epoch.run)}
     logs = NodeLogs.open(epoch.run)
     added = sections(results, epoch.run)
@@ -133,15 +141,6 @@ def write_file_report(path: Path, results: Results, history: History) -> Path:
     PAGE.require_replaceable(page)
     write_whole(page, render_report(results, history).encode())
     return page
-
-
-def _read(path: Path, type_: Any) -> Any:
-    try:
-        return msgspec.json.decode(read_regular(path), type=type_)
-    except FileNotFoundError:
-        return None
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise UsageError(f"{path} is not readable: {error}") from None
 
 
 @no_garbage_collection()

@@ -22,6 +22,7 @@ from quorumquake.harness.history.run_folder import (
 from quorumquake.harness.outcomes.drill import DRILL_RESULT
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.gate import gates_below
+from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.reports.explorer.embed import inline_script
 from quorumquake.reports.html import render_page
 from quorumquake.reports.index_campaigns import apply_gates, fuzz_row
@@ -105,7 +106,7 @@ def _is_own(page: Path) -> bool:
 
 def _stored_fuzz_row(folder: Path) -> IndexRow:
     try:
-        return fuzz_row(read_for_index(folder / FUZZ_RESULT, FuzzResult))
+        return fuzz_row(read_for_index(FUZZ_FILE, folder / FUZZ_RESULT, FuzzResult))
     except UsageError as error:
         return IndexRow("search", sentence=f"{error}.", workload="fuzz")
 

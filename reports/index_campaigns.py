@@ -12,6 +12,7 @@ from quorumquake.harness.outcomes.drill import DrillResult
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.gate import GateEntry, GateResult, gates_above, gates_below
 from quorumquake.harness.outcomes.trial import verdict_of
+from quorumquake.harness.stored.gate import GATE_RESULT_FILE
 from quorumquake.reports.index_rows import TEXT, VERDICTS, IndexRow, read_for_index
 
 
@@ -54,7 +55,7 @@ def apply_gates(base: Path, rows: Mapping[Path, IndexRow]) -> Iterator[IndexRow]
     below = list(gates_below(base))
     for file in (*below, *gates_above(base)):
         try:
-            gate: GateResult = read_for_index(file, GateResult)
+            gate: GateResult = read_for_index(GATE_RESULT_FILE, file, GateResult)
         except UsageError as error:
             row = IndexRow("gate", file.name, sentence=f"{error}.")
         else:

@@ -16,9 +16,11 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.finding import CRASHES
 from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular
-from quorumquake.harness.outcomes.older_sentences import with_facts
+from quorumquake.harness.history.run_folder import REPORT, RunFolder
 from quorumquake.harness.outcomes.trial import verdict_of
+from quorumquake.harness.stored.formats import Content, Format
+from quorumquake.harness.stored.results import RESULTS_FILE
+from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports import wording
 from quorumquake.reports.advisory import reported_words, title_of
 from quorumquake.reports.run_facts import run_facts
@@ -75,10 +77,10 @@ class IndexRow(msgspec.Struct):
             self.advice = command_text("report", str(folder))
 
 
-def read_for_index(path: Path, type_: Any) -> Any:
+def read_for_index(kind: Format, path: Path, type_: Any) -> Any:
     """Read a JSON file. Raise a UsageError with a sentence for its row if that fails."""
     try:
-        return msgspec.json.decode(read_regular(path), type=type_)
+        return kind.load(path, type_)
     except OSError as error:
         raise UsageError(f"Cannot read {path.name}: {error.strerror}") from None
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -89,12 +91,13 @@ def run_row(folder: RunFolder) -> IndexRow:
     """Return the row of a run, without its name and its link. It reads no history."""
     run = IndexRow("run")
     try:
-        spec = read_for_index(folder.spec, dict[str, Any])
+        spec = read_for_index(SPEC_FILE, folder.spec, Content)
         run.workload = printable(spec.get("workload", ""), _NAME)
         run.facts = run_facts(folder)
         run.about = _about(spec, run.facts)
-        results = read_for_index(folder.results, Results) if os.path.lexists(folder.results) else Results()
-        results = with_facts(results, folder.results)
+        results = (
+            read_for_index(RESULTS_FILE, folder.results, Results) if os.path.lexists(folder.results) else Results()
+        )
     except UsageError as error:
         run.sentence = f"{error}."
         return run

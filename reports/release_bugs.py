@@ -14,7 +14,8 @@ from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.known import link_label
 from quorumquake.harness.core.release_bugs import Build, KnownBug, Server, bug_list, known_bugs, newest_patch
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.stored.spec import read_description
 from quorumquake.reports.run_facts import store_versions
 
 KNOWN_BUGS: Final = "known bugs"  # the name of the line on a screen
@@ -53,7 +54,7 @@ def build_in(component: Server, version: str, commits: Sequence[str], image: str
 
 def builds_of(folder: RunFolder) -> list[Build]:
     """Return the real servers of a run, the stores first; after an upgrade the new ones. Other runs have none."""
-    return described_builds((read_if_sound(folder.spec, dict[str, Any]) or {}).get("description"))
+    return described_builds(read_description(folder))
 
 
 def described_builds(description: Any) -> list[Build]:

@@ -15,6 +15,7 @@ from quorumquake.harness.config.public_options import public_spec
 from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
+from quorumquake.harness.stored.spec import spec_content
 
 DATE: Final = "date"
 _STAMP: Final = re.compile(r"\d{8}T\d{6}Z")  # begins the name of a run folder
@@ -26,7 +27,7 @@ _MODES: Final = ("commit", "read-from", "staleness")
 
 def run_facts(folder: RunFolder) -> dict[str, str]:
     """Return the facts for a report's header by name: date, cluster, versions, client and so on, if known."""
-    spec = public_spec(read_if_sound(folder.spec, dict[str, Any]) or {})
+    spec = public_spec(spec_content(folder))
     about = _table(spec.get("description"))
     versions = _table(spec.get("versions"))
     simulated = about.get("kind") == "simulated"
@@ -49,7 +50,7 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
 
 def tested_build(folder: RunFolder) -> str:
     """Return a run's seed, and its servers if they are real: ``seed 7, on TiKV 8.5.4 in Docker``."""
-    spec = read_if_sound(folder.spec, dict[str, Any]) or {}
+    spec = spec_content(folder)
     about = _table(spec.get("description"))
     versions = sorted({each.lstrip("v") for each in store_versions(about.get("stores")) if each})
     tikv = f"TiKV {listed(versions)}" if versions and about.get("kind") != "simulated" else ""

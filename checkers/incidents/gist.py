@@ -9,7 +9,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents.coincidences import seconds
 from quorumquake.harness.core.finding import CRASHES
 from quorumquake.harness.core.text import ELLIPSIS, count, escaped, listed, printable, upper_first
@@ -70,16 +69,11 @@ def after_gist(anomaly: Anomaly) -> str:
 
 
 def with_gist(incident: Incident, anomalies: Sequence[Anomaly]) -> Incident:
-    """Return a stored incident with a sentence on its run, which names each server that crashed.
-
-    Earlier releases wrote the definition of its anomaly.
-    """
+    """Return a stored incident with a sentence on its run, which names each server that crashed."""
     proof = [anomalies[at] for at in incident.proof if 0 <= at < len(anomalies)]
     if not proof:
         return incident
     first = proof[0]
-    if first.name in ANOMALIES and incident.sentence == ANOMALIES[first.name].sentence:
-        incident = replace(incident, sentence=gist_sentence(first), details=[incident.sentence, *incident.details])
     if incident.sentence == gist_sentence(first):
         return replace(incident, sentence=f"{upper_first(gist(first))}{further_crashes(first, proof)}.")
     return incident

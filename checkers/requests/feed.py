@@ -33,7 +33,7 @@ _KINDS: Final[dict[str, RowKind]] = {
     "ROLLBACK": "rollback",
     "COMMITTED": "committed",
 }
-_FORMER_RULE: Final = "feed-wrong-write"  # of each commit without a prewrite, up to release da7d94c7
+
 _AWAITED: Final = {
     "marker": "send the row of a later write",
     "resolved": "advance its resolved timestamp to the oldest lock, or else to the present",
@@ -65,7 +65,7 @@ def judge_feed(history: History) -> Iterator[Violation]:
             lacks_prewrite = follower.take(event)
             if event.get("resolved", 0) > sent.clock:
                 follower.demand_no_lock(event["resolved"])
-            yield from follower.violations(step, _FORMER_RULE if lacks_prewrite else "")
+            yield from follower.violations(step, lacks_prewrite=lacks_prewrite)
         if "marker" in request:
             for write in follower.owed:
                 if step == history.end or write.start_ts in state.commits[write.key]:
@@ -166,13 +166,12 @@ class _Follower:
             sentence = f"{self._source} has not sent {write}. {why}"
             self._found.report("feed-missing-write", write.start_ts, 0, sentence, write.facts)
 
-    def violations(self, step: int, former_rule: str = "") -> Iterator[Violation]:
+    def violations(self, step: int, *, lacks_prewrite: bool = False) -> Iterator[Violation]:
         """Yield what is new since the last call."""
         new, self._reported = self._found.anomalies[self._reported :], len(self._found.anomalies)
         for anomaly in new:
             words = f"In step {step}, {anomaly.explanation.removeprefix(f'{anomaly.name}: ')}"
-            is_renamed = former_rule != anomaly.name
-            yield Violation(anomaly.name, (step,), words, former_rule=former_rule if is_renamed else "")
+            yield Violation(anomaly.name, (step,), words, lacks_prewrite=lacks_prewrite)
 
 
 def _ledger_of(history: History) -> Commits:

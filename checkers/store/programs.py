@@ -52,6 +52,7 @@ from quorumquake.harness.core.steps import (
 CHECKER: Final = "fuzz"
 STUCK: Final = "stuck-call"
 FEED_STALLED: Final = "feed-stalled"
+WRONG_WRITE: Final = "feed-wrong-write"
 CRASH: Final = "server-crash"
 
 Time = tuple[int, int]  # a timestamp, and the rank among the unknown commits that follow it
@@ -66,8 +67,7 @@ class Violation(msgspec.Struct, frozen=True):
         explanation: in a sentence or two.
         by_library: whether the requests show that client-go gave the wrong answer, and not TiKV.
         about: what else two violations of single requests must share to be one: a build, a change or a cause.
-        former_rule: the name that an earlier release gave this violation, if it was another. Entries of ``--known``
-            and stored searches may have that name.
+        lacks_prewrite: whether the change feed sent a commit without its prewrite. That is also a wrong write.
         facts: those of a crash, or the kind of a hang; otherwise unset.
     """
 
@@ -76,7 +76,7 @@ class Violation(msgspec.Struct, frozen=True):
     explanation: str
     by_library: bool = False
     about: str = ""
-    former_rule: str = ""
+    lacks_prewrite: bool = False
     facts: Facts | msgspec.UnsetType = msgspec.UNSET
 
     @property
@@ -87,7 +87,7 @@ class Violation(msgspec.Struct, frozen=True):
     @property
     def likeness(self) -> tuple[str, bool, str]:
         """What stays the same while its program shrinks."""
-        return self.former_rule or self.rule, self.by_library, self.about
+        return WRONG_WRITE if self.lacks_prewrite else self.rule, self.by_library, self.about
 
     @property
     def needs_repeats(self) -> bool:

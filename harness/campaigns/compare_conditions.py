@@ -7,12 +7,12 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.harness.check.stored_run import read_description
 from quorumquake.harness.config.options import ACCESS, CLIENT, KEPT_DATA, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.text import duration, listed, printable
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.stored.spec import read_description
 
 # Options that may differ: they name the release, or do not change what a run does.
 FREE: Final = frozenset(

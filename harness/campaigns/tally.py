@@ -24,16 +24,14 @@ from quorumquake.harness.history.run_folder import (
     RunFolder,
     make_latest_beside,
     read_if_sound,
-    read_json,
 )
-from quorumquake.harness.outcomes.older_sentences import is_older
+from quorumquake.harness.stored.tallies import TALLY_FILE
 
 TALLY: Final = "tally.json"
 ROUNDS: Final = "rounds"
 RUNS_IN_MEMORY: Final = "simulated"
 PROGRAMS: Final = "programs"
 _MAY_CHANGE: Final = ("known", "only-new", "subnet", "debug-info")  # with --resume; the trials stay comparable
-_UNNAMED_RELEASE: Final = "v8.5.4"  # of a stored tally that names none: the default up to version 0.6
 
 Count = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -51,9 +49,6 @@ class Tally(msgspec.Struct):
     workload: str | None
     given: dict[str, Any]
     drawn: Count = 0
-
-    def add_facts(self) -> None:
-        """Complete a tally that lacks the field ``has_facts``, because its release stored no facts."""
 
 
 T = TypeVar("T", bound=Tally)
@@ -93,13 +88,11 @@ def search_folder_at(path: Path) -> Path | None:
 
 def read_tally(folder: Path, type_: type[T]) -> T:
     """Read the tally in the folder of a search. Raise a UsageError if it is missing or damaged."""
-    tally = read_json(folder / TALLY, type_, "the tally of a search")
+    tally = TALLY_FILE.read(folder / TALLY, type_)
     if tally is None and (folder / FUZZ_RESULT).exists():
         raise UsageError(f"{folder} has no {TALLY}: fuzz repeated a file there, or was too old to keep one")
     if tally is None:
         raise UsageError(f"--resume needs the folder of a search, and {folder} has no {TALLY}")
-    if is_older(folder / TALLY):
-        tally.add_facts()
     return tally
 
 
@@ -108,10 +101,10 @@ def write_tally(folder: Path, tally: Tally) -> None:
     RunFolder.write_json(folder / TALLY, msgspec.structs.replace(tally, given=public_options(tally.given)))
 
 
-def with_release(given: Mapping[str, Any], release: str = SERVERS["version"].default) -> dict[str, Any]:
+def with_release(given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options of a search with the release of its new servers, so that a later default cannot change it."""
     has_servers = cluster_in({"cluster": NEW_IN_DOCKER, **given}).new_servers
-    return {"version": release, **given} if has_servers else dict(given)
+    return {"version": SERVERS["version"].default, **given} if has_servers else dict(given)
 
 
 def continued(
@@ -125,8 +118,6 @@ def continued(
         UsageError: the tally is missing or damaged, or the command line contradicts it.
     """
     tally = read_tally(folder, type_)
-    if "version" in fixed:
-        tally.given = with_release(tally.given, _UNNAMED_RELEASE)
     changed = {name: typed[name] for name in _MAY_CHANGE if name in typed}
     tally.given = read_options(tally.given | changed, fixed, f"{folder / TALLY}: ")
     for name, placeholder in RUNNING_CODE.items():

@@ -15,7 +15,6 @@ from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.run.write_outages import Layout, RegionWrites, write_outage_details, writes_by_region
-from quorumquake.harness.check.stored_run import read_description
 from quorumquake.harness.check.verdicts import Report, ignore, merged, require_whole, run_checkers
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RunSpec
@@ -28,6 +27,7 @@ from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.stored.spec import read_description
 from quorumquake.harness.tested_system import OTHER_SYSTEMS, system_of
 from quorumquake.nemesis.registry import NEMESES, beyond_assumptions
 from quorumquake.workloads.parts.modes import Modes

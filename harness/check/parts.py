@@ -5,8 +5,7 @@ from __future__ import annotations
 import contextlib
 import gzip
 import zlib
-from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -20,9 +19,7 @@ from quorumquake.harness.history.epoch_folder import EpochFolder, common_history
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, write_whole
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.outcomes.older_sentences import with_facts
-
-T = TypeVar("T")
+from quorumquake.harness.stored.results import RESULTS_FILE
 
 
 class Checked(NamedTuple):
@@ -39,9 +36,10 @@ class Checked(NamedTuple):
     @staticmethod
     def saved(epoch: EpochFolder) -> Checked | None:
         """Read the results and the summary from the folder of an epoch; None if a file is missing or damaged."""
-        results = _read(epoch.results, Results)
-        summary = _read(epoch.summary, EpochSummary)
-        return Checked(with_facts(results, epoch.results), summary) if results and summary else None
+        with contextlib.suppress(UsageError):
+            results, summary = RESULTS_FILE.read(epoch.results, Results), _read_summary(epoch)
+            return Checked(results, summary) if results and summary else None
+        return None
 
 
 def check_epoch(check: Check, history: History, run: RunFolder) -> Checked:
@@ -80,7 +78,7 @@ def _read_outline(check: Check, folder: RunFolder) -> Outline:
     outline = Outline(load_common(folder))
     for epoch in epochs_of(folder):
         with contextlib.suppress(UsageError):
-            if summary := _read(epoch.summary, EpochSummary):
+            if summary := _read_summary(epoch):
                 outline.add(epoch.number, summary)
             elif history := check.load(epoch):
                 outline.add(epoch.number, _summary_of(check, history))
@@ -95,7 +93,7 @@ def read_state(epoch: EpochFolder) -> LastState | None:
     return None
 
 
-def _read(path: Path, type_: type[T]) -> T | None:
+def _read_summary(epoch: EpochFolder) -> EpochSummary | None:
     with contextlib.suppress(UsageError):
-        return read_if_sound(path, type_)
+        return read_if_sound(epoch.summary, EpochSummary)
     return None

@@ -8,10 +8,10 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.shipped.record import RunRecord
-from quorumquake.harness.check.stored_run import read_description
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import CheckCase
+from quorumquake.harness.stored.spec import read_description
 
 _LIBRARIES: Final = {"client-go": "client-go", "client-rust": "client-rust", "tikv-client": "client-rust"}
 

@@ -17,8 +17,10 @@ from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.traces import TRACE_SEED
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, read_regular
-from quorumquake.harness.outcomes.older_sentences import with_facts
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.stored.formats import Content
+from quorumquake.harness.stored.results import RESULTS_FILE
+from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.harness.system.version import own_version
 from quorumquake.workloads.parts.registry import harmless_options, source_folder, use_source_folder
 
@@ -33,7 +35,7 @@ def read_spec(folder: RunFolder) -> RunSpec:
         UsageError: there is none, or it is damaged.
     """
     try:
-        content = msgspec.json.decode(read_regular(folder.spec), type=dict[str, Any])
+        content = SPEC_FILE.load(folder.spec, Content)
         _refuse_newer(content, folder.spec)
         if workload_folder := content.get("workload_folder"):
             use_source_folder(str(workload_folder))
@@ -52,14 +54,9 @@ def _refuse_newer(content: Mapping[str, Any], path: Path) -> None:
         raise UsageError(f"{path} has the format {number!r}, and this quorumquake {known}: use a newer version")
 
 
-def read_description(folder: RunFolder) -> Any:
-    """Return the cluster's description (versions, addresses) from a run's ``spec.json``; None if it is unreadable."""
-    return (read_if_sound(folder.spec, dict[str, Any]) or {}).get("description")
-
-
 def read_results(folder: RunFolder) -> Results:
     """Read the results of a run. If they are missing, damaged or in a newer format, the run counts as not judged."""
-    results = with_facts(read_if_sound(folder.results, Results) or Results(), folder.results)
+    results = RESULTS_FILE.read_if_sound(folder.results, Results) or Results()
     return results if results.schema_version <= Results().schema_version else Results()
 
 

@@ -24,9 +24,11 @@ from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.features.catalogue import recorded_checks
-from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, read_if_sound, write_whole
+from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, write_whole
 from quorumquake.harness.recorded_check import AdvisoryCheck
 from quorumquake.harness.run.stored import check_of, write_report
+from quorumquake.harness.stored.results import RESULTS_FILE
+from quorumquake.harness.stored.spec import read_description
 from quorumquake.reports.bug_report.announce import Announcer, say_wrapped
 from quorumquake.reports.bug_report.archive import ARCHIVE, pack_run
 from quorumquake.reports.bug_report.clean_copy import SHRUNK_SCENARIO, CleanCopy
@@ -108,7 +110,7 @@ def _folder_of_run(target: Path) -> Path:
 
 def _has_failed(run: RunFolder) -> bool:
     """Return whether a run is not valid, or has a broken rule that is not accepted."""
-    results = read_if_sound(run.results, Results)
+    results = RESULTS_FILE.read_if_sound(run.results, Results)
     return results is None or results.valid is not True or bool(results.only_reported())
 
 
@@ -180,7 +182,7 @@ def _report_run(folder: Path, out: Path, announcer: Announcer, *, with_cluster_d
 
 
 def _description(folder: RunFolder) -> dict[str, Any]:
-    found = (read_if_sound(folder.spec, dict[str, Any]) or {}).get("description")
+    found = read_description(folder)
     return found if isinstance(found, dict) else {}
 
 

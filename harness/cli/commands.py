@@ -258,18 +258,18 @@ def _report_campaign(path: Path, typed: Mapping[str, Any]) -> Path | None:
 def _report_run(folder: RunFolder, trace_url: str) -> None:
     before = read_results(folder)
     announce_run(folder)
-    warning = ""
+    warning, explained = "", None
     if before.stage == "judged":
         check = check_of(read_spec(folder))
         history = history_of(check, folder)
         if warning := warning_on_history(before, history):
             say(f"{warning} `{command_text('check', folder.path)}` judges it again.")
-        elif before.valid is False and not before.incidents and not folder.is_long:  # an earlier release has judged it
-            folder.write_json(folder.results, check.diagnose(before, history, folder))
+        elif before.valid is False and not before.incidents and not folder.is_long:  # the first release made none
+            explained = check.diagnose(before, history, folder)
     else:
         history = check_again(folder, Terms()).history
     report_epochs(folder)
-    show(str(write_report(folder, history, trace_url=trace_url, warning=warning)))
+    show(str(write_report(folder, history, trace_url=trace_url, warning=warning, results=explained)))
     if table_of(read_results(folder)):
         say(f"the page of the drill is {load(_DRILLS).write_drill_report(folder.path)}")
 

@@ -471,12 +471,7 @@ class RunSpec(RunOptions):
         Raises:
             msgspec.ValidationError: a field is missing or has the wrong type.
         """
-        options = content.get("workload_options")
-        for old, today in REPLACED_WORKLOAD_OPTIONS.get(str(content.get("workload")), {}).items():
-            if isinstance(options, dict) and old in options:
-                others = {name: value for name, value in options.items() if name != old}
-                content = {**content, "workload_options": others, RUN[today].field: options[old]}
-        return msgspec.convert({"only_reports": True, **without_programs(content)}, RunSpec)
+        return msgspec.convert(without_programs(content), RunSpec)
 
     @property
     def may_add_faults(self) -> bool:

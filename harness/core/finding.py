@@ -25,7 +25,6 @@ class Finding(msgspec.Struct, frozen=True):
         recognised: the bug of docs/findings.md that it matches or resembles.
         only_reported: an advisory check has found it, and it does not count for the verdict.
         steps: the length of its program; 0 if it has none, or comes from an older tally.
-        new_signature: for a crash in an older tally, the signature that it would get today; otherwise unset.
     """
 
     name: str
@@ -36,7 +35,6 @@ class Finding(msgspec.Struct, frozen=True):
     recognised: Recognition | None = None
     only_reported: bool = False
     steps: int = 0
-    new_signature: str | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def match(self) -> str:
@@ -46,4 +44,4 @@ class Finding(msgspec.Struct, frozen=True):
     @property
     def key(self) -> tuple[str, str, str]:
         """What two findings must share to be listed as one. A known bug never absorbs a finding that may be new."""
-        return self.name, self.signature if self.new_signature is msgspec.UNSET else self.new_signature, self.match
+        return self.name, self.signature, self.match

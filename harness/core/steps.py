@@ -71,7 +71,7 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
         of: in a program of single requests, the client that the step is about, or a count.
     """
 
-    txn: int = msgspec.field(name="who")  # the names in JSON are released
+    txn: int = msgspec.field(name="who")  # the manual has these names
     call: str
     keys: str = ""
     mode: str = msgspec.field(default="", name="how")

@@ -47,7 +47,7 @@ DATA_INDEX = "data.json"
 
 T = TypeVar("T")
 
-_DAMAGED = (OSError, msgspec.MsgspecError, UnicodeDecodeError)
+DAMAGED = (OSError, msgspec.MsgspecError, UnicodeDecodeError)
 _DEPTH = 3  # folders below a run folder in which ``RunFolder.open`` finds it
 
 
@@ -213,7 +213,7 @@ def read_json(path: Path, type_: type[T], what: str) -> T | None:
         return msgspec.json.decode(read_regular(path), type=type_)
     except FileNotFoundError:
         return None
-    except _DAMAGED as error:
+    except DAMAGED as error:
         raise UsageError(f"{path} is not {what}: {error}") from None
 
 
@@ -222,7 +222,7 @@ def read_if_sound(path: Path, type_: type[T]) -> T | None:
 
     A file beyond the limits on input still raises a UsageError.
     """
-    with contextlib.suppress(*_DAMAGED):
+    with contextlib.suppress(*DAMAGED):
         return msgspec.json.decode(read_regular(path), type=type_)
     return None
 

@@ -170,7 +170,7 @@ class DrillResult(msgspec.Struct, frozen=True):
         settings: the options that shape the figures, such as ``--tick-ms``, and the timers that the runs recorded.
         named: the failures that the user chose; empty for the default list.
         notes: sentences that qualify the table, beside the remarks in the tables of the repeats.
-        parts: the failures of each run of a repeat; empty if the plan was not recorded.
+        parts: the failures of each run of a repeat.
         planned_runs: how many runs all repeats should have; 0 if the plan was not recorded.
         has_ended: false while the drill runs, and after it was killed.
     """

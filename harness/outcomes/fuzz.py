@@ -45,8 +45,7 @@ class FuzzResult(msgspec.Struct):
         errors: why programs did not run to their end, and how often.
         crashes: a sentence for each server that crashed. A crash ends the search. Change it through ``add_crashes``.
         crash_facts: the facts of each of these.
-        has_facts: as in ``Results``.
-        crowding: likewise; empty if none was measured.
+        crowding: as in ``Results``; empty if none was measured.
         failure: any other reason why the search ended early.
         added_settings: this and the next two fields say how the servers' settings differ from the user's files.
         client: the version of client-go.
@@ -105,7 +104,7 @@ class FuzzResult(msgspec.Struct):
     not_compared: list[str] = []
     crash_facts: list[Facts] = []
     crowding: str = ""
-    has_facts: bool = True
+    schema_version: int = 3
     excuses_base: bool = False
     only_fell_short: bool = False
 

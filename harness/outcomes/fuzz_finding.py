@@ -9,7 +9,7 @@ import msgspec
 
 from quorumquake.checkers.anomalies import failing_option
 from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
-from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
+from quorumquake.checkers.store.programs import CRASH, STUCK, WRONG_WRITE, Violation
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
@@ -69,9 +69,9 @@ class FuzzFinding(msgspec.Struct):
 
     @property
     def names(self) -> list[str]:
-        """The names by which ``--known`` can accept it: that of its anomaly, and that in an earlier release."""
-        former = self.violation.former_rule
-        return [self.anomaly, former] if former and self.anomaly == self.violation.rule else [self.anomaly]
+        """The names by which ``--known`` can accept it. A commit without its prewrite has two."""
+        has_two = self.violation.lacks_prewrite and self.anomaly == self.violation.rule
+        return [self.anomaly, WRONG_WRITE] if has_two else [self.anomaly]
 
     def is_described_by(self, entry: KnownAnomaly) -> bool:
         """Whether an entry of ``--known`` matches the signature, under one of the ``names``."""

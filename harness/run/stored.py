@@ -159,11 +159,14 @@ def judge(
     return check.history(history, is_whole=not is_part, interrupted=interrupted, exits=exits, report=report)
 
 
-def write_report(folder: RunFolder, history: History, *, trace_url: str = "", warning: str = "") -> Path:
+def write_report(
+    folder: RunFolder, history: History, *, trace_url: str = "", warning: str = "", results: Results | None = None
+) -> Path:
     """Write ``report.html`` into a run folder and return its path.
 
     The same folder gives the same bytes. Missing files count as empty: the run may have been killed before its end.
     ``trace_url`` takes the place of the run's ``--trace-url``. The page shows a ``warning`` beside the run's.
+    It shows ``results`` instead of the stored ones.
 
     Raises:
         UsageError: the options or the results of the run are damaged.
@@ -171,4 +174,6 @@ def write_report(folder: RunFolder, history: History, *, trace_url: str = "", wa
     """
     from quorumquake.reports.html import write_run_report  # noqa: PLC0415 (slow, and a check does not need it)
 
-    return write_run_report(folder, history, sections_of(FEATURES), trace_url, warning)
+    return write_run_report(
+        folder, history, sections_of(FEATURES), trace_url=trace_url, warning=warning, results=results
+    )

@@ -24,6 +24,8 @@ from quorumquake.harness.core.record import BinaryRecord, Record
 from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
 from quorumquake.harness.history.run_folder import REQUESTS, SCENARIO, RunFolder, read_regular
 from quorumquake.harness.outcomes.real_shrink import SHRUNK
+from quorumquake.harness.stored.formats import Content
+from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports.bug_report.redaction import without_cluster_details
 
 SHRUNK_SCENARIO: Final = "shrunk.toml"
@@ -152,7 +154,7 @@ class CleanCopy:
         return self._public(entry | dict.fromkeys(values)) | values
 
     def _clean_spec(self, path: Path, out: BinaryIO) -> None:
-        content = public_spec(msgspec.json.decode(read_regular(path), type=dict[str, Any]))
+        content = public_spec(SPEC_FILE.load(path, Content))
         placeholders = {RUN[name].field: word for name, word in _OF_ACCESS.items() if content.get(RUN[name].field)}
         content |= placeholders | {"trace_url": "", "known": "", "out": RUN["out"].default, "workload_folder": ""}
         spec = RunSpec.of(content)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -12,6 +12,7 @@ from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.history.run_folder import SCENARIO, read_if_sound
 from quorumquake.harness.outcomes.real_shrink import SHRUNK, ShrinkResult
+from quorumquake.harness.stored.spec import SPEC_FILE, spec_content
 from quorumquake.reports.bug_report.clean_copy import CleanCopy
 from quorumquake.reports.bug_report.known_bugs import known_sentences
 from quorumquake.reports.bug_report.markdown import IssueFacts
@@ -50,7 +51,7 @@ class _Described(msgspec.Struct):
 def issue_facts(copy: CleanCopy, spec: RunSpec, results: Results, anomaly: Anomaly) -> IssueFacts:
     """Return the facts for a bug report that is about this anomaly of the copied run."""
     folder = copy.folder
-    described = read_if_sound(folder.spec, _Described) or _Described()
+    described = SPEC_FILE.read_if_sound(folder.spec, _Described) or _Described()
     servers = described.description
     header = {name: fact for name, fact in run_facts(folder).items() if name != "cluster" or not copy.hides_cluster}
     commits = {f"commit of {role}": listed(hashes) for role, hashes in servers.git_hashes.items() if hashes}
@@ -60,7 +61,7 @@ def issue_facts(copy: CleanCopy, spec: RunSpec, results: Results, anomaly: Anoma
     return IssueFacts(
         versions=named_lines(header | commits),
         machine=named_lines(machine | {"clients": described.versions.get("platform", "not recorded")}),
-        command=applied_command(read_if_sound(folder.spec, dict[str, Any]) or {}),
+        command=applied_command(spec_content(folder)),
         settings=[] if copy.hides_cluster else setting_lines(servers),
         shrunk=read_if_sound(folder.path / SHRUNK, ShrinkResult),
         expected=expectation(results, anomaly),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 from quorumquake.checkers.incidents.coincidences import disasters_behind, fault_sentence
 from quorumquake.checkers.incidents.node_names import node_names
@@ -20,8 +20,9 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, read_captures
 from quorumquake.harness.history.request_notes import REQUEST_ROUND
 from quorumquake.harness.history.request_trace import RequestTrace
-from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.harness.stored.spec import spec_content
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.story.cause import Place, add_cause
@@ -145,7 +146,7 @@ class _Evidence:
         writes = [each for each in requests.all if each.type == "Prewrite"]
         regions = {each.region for each in requests.on_key()} or {each.region.id for _, each in saved if each.region}
         lines = region_lines(self._logs, regions | {each.region for each in writes}, self._end + SECOND)
-        spec = read_if_sound(self._folder.spec, dict[str, Any]) or {}
+        spec = spec_content(self._folder)
         nodes = node_names(spec.get("description"), common)
         for address, node in nodes.items():
             story.sentence = story.sentence.replace(f" {address} ", f" {node} ")

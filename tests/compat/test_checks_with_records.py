@@ -25,7 +25,7 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.outcomes.fuzz import FuzzFinding
 from tests.compat.conftest import HERE, call
 from tests.compat.test_resumed_rounds import resumed
-from tests.compat.test_searches_and_evidence import as_json
+from tests.compat.test_searches_and_evidence import as_json, renamed
 from tests.support.needs import need_root
 
 STORED = HERE / "files" / "da7d94c7"
@@ -202,6 +202,7 @@ def test_the_entry_of_a_program_accepts_what_the_judge_finds_in_it_today(search)
 def test_a_search_in_lockstep_keeps_its_tally():
     folder = unpack("lockstep")
     before, now = load(folder / "tally.json"), as_json(read_tally(folder, FuzzTally))
+    del before["schema_version"]
     for form in (*before["forms"], *now["forms"]):
         form["kinds"].sort()  # a set
     assert changes(before, now) == []
@@ -210,7 +211,7 @@ def test_a_search_in_lockstep_keeps_its_tally():
 def test_a_search_lists_its_leak_as_only_reported():
     folder = unpack("search")
     tally = resumed(folder)
-    assert changes(load(folder / "tally.json"), as_json(tally)) == []
+    assert changes(renamed(load(folder / "tally.json")), as_json(tally)) == []
     findings = summarise_search(folder, tally, code_of_search(tally)).findings
     (leak,) = (each.listed() for each in findings if each.name == "leaked-snapshots")
     assert (leak.code, leak.finding.only_reported) == (ExitCode.VALID, True)
@@ -224,6 +225,7 @@ def test_a_resumed_search_draws_the_rounds_that_the_release_drew(monkeypatch):
     for expected in load(folder / "next-rounds.json"):
         tally = resumed(folder)
         recipe = draw.draw_next(tally)
+        expected["theme"] = expected.pop("focus")
         assert changes(expected, as_json(recipe)) == []
         tally.rounds.append(Round(tally.drawn, recipe, ExitCode.VALID, testing_s=90))
         write_tally(folder, tally)

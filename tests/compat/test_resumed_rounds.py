@@ -13,7 +13,7 @@ from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.campaigns.tally import TALLY, continued, write_tally
 from quorumquake.harness.config.command_options import FIXED_IN_ROUNDS
 from quorumquake.harness.core.errors import ExitCode
-from tests.compat.test_searches_and_evidence import as_json, is_kept
+from tests.compat.test_searches_and_evidence import as_json, is_kept, renamed
 
 FILES = Path(__file__).parent / "files"
 TALLIES = {
@@ -39,24 +39,15 @@ def test_a_resumed_search_repeats_no_round_and_keeps_counting(tmp_path, release)
     written = json.loads((tmp_path / TALLY).read_text())
     new = Counter(each.recipe.sort for each in tally.rounds[-12:])
     assert new.keys() >= {"single-requests", "programs"}
-    assert [written[name] for name in ("drawn", "banks_added", "outages_drawn")] == [
-        before.drawn + 12,
-        before.banks_added + new["bank"],
-        before.outages_drawn + new["outage"],
-    ]
+    assert written["drawn"] == before.drawn + 12
+    for sort in ("bank", "outage"):
+        assert written["sorts_drawn"][sort] == before.sorts_drawn[sort] + new[sort]
 
 
 def test_a_tally_keeps_its_fields_and_each_finding_its_command(tmp_path):
     (tmp_path / TALLY).write_bytes(TALLIES["fb8234cf"])
     tally = resumed(tmp_path)
-    assert is_kept(json.loads(TALLIES["fb8234cf"]), as_json(tally))
+    assert is_kept(renamed(json.loads(TALLIES["fb8234cf"])), as_json(tally))
     repeats = {each.name: each.repeat for each in summarise_search(Path("old"), tally, ExitCode.ANOMALY).findings}
     assert repeats["stalled-replica"] == "quorumquake run --scenario old/20270102T060410Z-round5/scenario.toml"
     assert repeats["stuck-call"].startswith("quorumquake fuzz old/20270102T060729Z-round6/finding-1/program.json --")
-
-
-def test_a_search_that_named_no_release_stays_on_the_default_of_its_time(tmp_path):
-    stored = json.loads(TALLIES["fb8234cf"])
-    del stored["given"]["version"]
-    (tmp_path / TALLY).write_text(json.dumps(stored))
-    assert resumed(tmp_path).given["version"] == "v8.5.4"

@@ -102,7 +102,7 @@ def test_a_search_names_the_permitted_loss_of_a_round(tmp_path):
     history = History.from_ops([Op(0, 0, 0, INVOKE, "read", None), Op(1, 1, 0, OK, "read", 1)])
     finished = SimpleNamespace(results=LOSSY, history=history, code=ExitCode.VALID)
     tally = RoundsTally(1, None, {})
-    tally.rounds.append(summarise_run(SimpleNamespace(number=1, recipe=Recipe("payments", 1)), finished))
+    tally.rounds.append(summarise_run(SimpleNamespace(number=1, recipe=Recipe("payments", 1, sort="guided")), finished))
     summary = summarise_search(tmp_path, tally, ExitCode.VALID)
     assert "1 run lost transfers, which TiKV permits" in rounds_overview(summary).headline
     assert f"valid; {LOSS}" in progress_section(summary.progress)["rows"][0]

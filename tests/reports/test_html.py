@@ -180,7 +180,7 @@ def test_the_report_depends_only_on_the_run_folder(tmp_path: Path, bank_history:
 def test_damaged_files_are_one_clear_error(tmp_path: Path, bank_history: History, name: str) -> None:
     folder = RunFolder.create(tmp_path, "bank", "broken")
     folder.path.joinpath(name).write_bytes(b'{"valid": "mayb')
-    with pytest.raises(UsageError, match=f"{name} is not readable"):
+    with pytest.raises(UsageError, match=f"{name} is not the "):
         write_report(folder, bank_history)
 
 

@@ -91,7 +91,7 @@ def test_a_drill_is_linked_with_its_own_verdict_and_its_failures(tmp_path):
 def test_a_search_is_linked_although_it_has_kept_no_run(tmp_path):
     search = tmp_path / "explore" / "20270105T120000Z-seed1"
     search.mkdir(parents=True)
-    ended = Round(1, Recipe("bank", 1), ExitCode.ANOMALY, [Finding("lost-update", "", "It was lost.")])
+    ended = Round(1, Recipe("bank", 1, sort="guided"), ExitCode.ANOMALY, [Finding("lost-update", "", "It was lost.")])
     write_tally(search, RoundsTally(1, None, {}, rounds=[ended]))
     assert invoke(["report", str(search)]) == 0
     tone, _, verdicts, page = index_of(tmp_path)
@@ -103,7 +103,9 @@ def test_a_search_is_linked_although_it_has_kept_no_run(tmp_path):
 def test_a_round_that_its_search_forgives_does_not_spoil_the_index(tmp_path):
     search = tmp_path / "explore" / "20270105T120000Z-seed1"
     stored_run(search, Results(stage="judged"))
-    write_tally(search, RoundsTally(1, None, {}, rounds=[Round(1, Recipe("bank", 1), ExitCode.VALID, [])]))
+    write_tally(
+        search, RoundsTally(1, None, {}, rounds=[Round(1, Recipe("bank", 1, sort="guided"), ExitCode.VALID, [])])
+    )
     assert index_of(tmp_path)[:2] == ("valid", "Valid: 1 search; 1 more run unknown and forgiven")
 
 

@@ -34,7 +34,7 @@ def released_fields(recipe):
     """Return the values of a recipe's released JSON fields, with the options in their printed order."""
     stored = msgspec.to_builtins(recipe)
     fields = (
-        stored[name] for name in ("workload", "seed", "nemeses", "options", "workload_options", "focus", "without")
+        stored[name] for name in ("workload", "seed", "nemeses", "options", "workload_options", "theme", "without")
     )
     return [list(each.items()) if isinstance(each, dict) else each for each in fields]
 

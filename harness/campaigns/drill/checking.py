@@ -8,8 +8,8 @@ from pathlib import Path
 from quorumquake.harness.campaigns.drill.folder import read_drill, runs_in, write_drill
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
-from quorumquake.harness.history.run_folder import read_if_sound
 from quorumquake.harness.outcomes.drill import DRILL_RESULT, DrillResult
+from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.drill.screen import drill_screen
 
@@ -36,6 +36,6 @@ def update_drill(folder: Path) -> None:
     except UsageError as error:
         say(f"warning: the drill of this run was not updated: {error}")
         return
-    stored = read_if_sound(folder / DRILL_RESULT, DrillResult)
+    stored = DRILL_FILE.read_if_sound(folder / DRILL_RESULT, DrillResult)
     if stored is None or (stored.code, stored.headline, stored.rows) != (result.code, result.headline, result.rows):
         try_writing(lambda: write_drill(result), result.code)

@@ -6,7 +6,7 @@ import os
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -17,13 +17,13 @@ from quorumquake.harness.campaigns.tally import followed
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.check.findings import reported_findings
 from quorumquake.harness.check.stored_run import read_results, read_spec
-from quorumquake.harness.config.public_options import public_options
-from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.history.run_folder import LATEST, REPORT, SPEC, RunFolder, read_if_sound, read_json
+from quorumquake.harness.history.run_folder import LATEST, REPORT, SPEC, RunFolder
 from quorumquake.harness.outcomes.drill import DRILL_PAGE, DRILL_RESULT, WORKLOAD, DrillResult, Repeat, is_drill_folder
 from quorumquake.harness.outcomes.trial import RunOutcome, verdict_of
+from quorumquake.harness.stored.drill import DRILL_FILE
+from quorumquake.harness.stored.spec import spec_content
 from quorumquake.reports.drill.page import write_drill_page
 from quorumquake.reports.run_warnings import warnings_of
 from quorumquake.reports.wording import first_finding, headline
@@ -36,7 +36,7 @@ _NO_RESULTS: Final = "Unknown: the results of the run are missing or damaged"
 def is_drill(path: Path) -> bool:
     """Return whether ``path`` is the folder of the command ``drill`` or of a drill's run, or a file in one."""
     folder = _folder_at(path)
-    return is_drill_folder(folder) or bool((read_if_sound(RunFolder(folder).spec, dict[str, Any]) or {}).get("drill"))
+    return is_drill_folder(folder) or bool(spec_content(RunFolder(folder)).get("drill"))
 
 
 def _folder_at(path: Path) -> Path:
@@ -47,7 +47,7 @@ def runs_in(folder: Path) -> dict[RunKey, RunFolder]:
     """Return the runs that have begun in the folder of a drill. Of several attempts, the last one counts."""
     found: dict[RunKey, RunFolder] = {}
     for file in sorted(folder.glob(f"{WORKLOAD}/*/{SPEC}"), key=lambda file: file.parent.name):
-        spec = read_if_sound(file, dict[str, Any]) or {}
+        spec = spec_content(RunFolder(file.parent))
         if file.parent.name != LATEST and isinstance(spec.get("seed"), int) and isinstance(spec.get("drill"), list):
             found[spec["seed"], tuple(map(str, spec["drill"]))] = RunFolder(file.parent)
     return found
@@ -70,7 +70,7 @@ def read_drill(path: Path) -> DrillResult:
     runs = list(_runs_of(stored)) or stored.repeats[:1]
     if stored.code == ExitCode.INTERRUPTED:
         runs.append(repeat_of(runs[-1].seed, INTERRUPTED_OUTCOME, folder))
-    plan = replace(stored, parts=stored.parts or _parts_in(stored), notes=[] if stored.planned_runs else stored.notes)
+    plan = replace(stored, notes=[] if stored.planned_runs else stored.notes)
     return with_runs(plan, runs, [DrillLimit.read(each.text) for each in stored.limits])
 
 
@@ -84,7 +84,7 @@ def _read_one_run(run: RunFolder) -> DrillResult:
 
 def _read_stored(folder: Path) -> DrillResult:
     """Return the content of ``drill.json``. Without that file, take the options from the runs."""
-    stored = read_json(folder / DRILL_RESULT, DrillResult, "the result of a drill")
+    stored = DRILL_FILE.read(folder / DRILL_RESULT, DrillResult)
     if stored is None:
         specs = [read_spec(run) for run in {failures: run for (_, failures), run in runs_in(folder).items()}.values()]
         if not specs:
@@ -92,15 +92,7 @@ def _read_stored(folder: Path) -> DrillResult:
         return replace(planned_result(specs, folder / REPORT, {}, 0), has_ended=False)
     if not stored.repeats or any(row.failure not in FAILURES for row in stored.rows):
         raise UsageError(f"{folder / DRILL_RESULT} is damaged, or from a newer version of quorumquake")
-    settings = public_options(stored.settings)  # releases before 0.7.0 have stored all of --driver
-    return replace(stored, settings=settings, folder=str(folder), page=str(folder / REPORT))  # it may have moved
-
-
-def _parts_in(stored: DrillResult) -> list[list[str]]:
-    """Return the failures of each run of a repeat, by the rows."""
-    usual = [row.failure for row in stored.rows if row.failure not in DISASTERS]
-    disasters = [[row.failure] for row in stored.rows if row.failure in DISASTERS]
-    return [usual, *disasters] if usual or not disasters else disasters
+    return replace(stored, folder=str(folder), page=str(folder / REPORT))  # it may have moved
 
 
 def _runs_of(stored: DrillResult) -> Iterator[Repeat]:

@@ -13,10 +13,10 @@ from quorumquake.cluster.tikv.clients.client_go.fuzz.interpreter import go_sourc
 from quorumquake.harness.campaigns.fuzz.requests.standalone import source_of
 from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, Count, Tally, read_tally
 from quorumquake.harness.core.steps import Trace
-from quorumquake.harness.history.run_folder import REPORT, read_json, write_whole
+from quorumquake.harness.history.run_folder import REPORT, write_whole
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
-from quorumquake.harness.outcomes.older_sentences import add_facts_of_fuzz, is_older
+from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.reports.fuzz import render_fuzz
 from quorumquake.reports.known import draft_entry
 
@@ -60,8 +60,7 @@ class FuzzTally(Tally, kw_only=True):
     stuck_by_chance: Count = 0
     client_ended: bool = False
     search: Literal["programs"] = "programs"
-    schema_version: Literal[2] = 2
-    has_facts: bool = True
+    schema_version: Literal[7] = 7
 
     def __post_init__(self) -> None:
         shrunk = sum(each.is_shrunk for each in self.result.findings)
@@ -69,10 +68,6 @@ class FuzzTally(Tally, kw_only=True):
             raise ValueError("a form belongs to no finding")
         if any(len(each.outcomes) != len(each.program.steps) + 1 for each in self.unshrunk):
             raise ValueError("a program lacks outcomes")
-
-    def add_facts(self) -> None:
-        """Give the crashes and hangs of an older tally their facts."""
-        add_facts_of_fuzz(self.result)
 
 
 def unused_folder(parent: Path, name: str) -> Path:
@@ -108,9 +103,7 @@ def read_result(folder: Path) -> FuzzResult:
     Raises:
         UsageError: the result is damaged.
     """
-    result = read_json(folder / FUZZ_RESULT, FuzzResult, "the result of fuzz")
-    if result and is_older(folder / FUZZ_RESULT):
-        add_facts_of_fuzz(result)
+    result = FUZZ_FILE.read(folder / FUZZ_RESULT, FuzzResult)
     tally = read_tally(folder, FuzzTally) if result is None or (folder / TALLY).exists() else None
     if tally and (result is None or _progress(tally.result) != _progress(result)):
         result = tally.result

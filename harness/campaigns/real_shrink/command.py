@@ -19,7 +19,7 @@ from quorumquake.harness.campaigns.real_shrink.variants import (
 )
 from quorumquake.harness.check.findings import anomalies_by_sort, sort_of
 from quorumquake.harness.check.parts import history_of
-from quorumquake.harness.check.stored_run import read_description, read_results
+from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.command_options import SHRINK, ShrinkOptions
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
@@ -39,6 +39,7 @@ from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.scenario import Scenario, read_scenario, scenario_text, write_scenario
 from quorumquake.harness.run.stored import check_of
+from quorumquake.harness.stored.spec import read_description
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.real_shrink import shrink_text, variant_words

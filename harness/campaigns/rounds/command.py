@@ -101,7 +101,7 @@ def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file
         demand = Demand.of_round(spec, in_lockstep=bool(tally.lockstep))
         jobs = side_by_side(plan_machines(usable, demand, options.jobs, limits.trials))
         tally.nemeses, tally.changed_code = common.nemeses, common.changed_code
-        tally.set_themes(common.themes)
+        tally.themes = dict(common.themes)
         on_known_bugs = leave_out_triggers(tally, common.version)
         if folder is None:
             folder = new_folder(tally.seed, typed)

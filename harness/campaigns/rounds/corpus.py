@@ -15,7 +15,8 @@ import msgspec
 from quorumquake.harness.campaigns.rounds.guide import starvation_of
 from quorumquake.harness.campaigns.rounds.tally import Round
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.history.run_folder import RunFolder, read_json
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.stored.tallies import CORPUS_FILE
 from quorumquake.reports.console import say
 
 _SUFFIX: Final = ".states.json"
@@ -24,7 +25,7 @@ _SEARCHES: Final = 20  # the newest ones count, so that the states of an old rel
 
 class _File(msgspec.Struct):
     rounds: list[Round]
-    schema_version: Literal[1] = 1
+    schema_version: Literal[3] = 3
 
 
 class Corpus:
@@ -71,7 +72,7 @@ class Corpus:
 
 def _read(file: Path) -> list[Round]:
     try:
-        content = read_json(file, _File, "a file of a corpus")
+        content = CORPUS_FILE.read(file, _File)
     except UsageError as error:
         say(f"going on without it: {error}")
         return []

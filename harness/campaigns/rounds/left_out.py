@@ -149,7 +149,7 @@ def leave_out_triggers(tally: RoundsTally, version: str = "") -> list[str]:
             warnings.append(f"your options ask for {entry.phrase}, so that known bug can fail the search")
         elif not trigger.theme or any(trigger.theme in themes for themes in tally.themes.values()):
             tally.left_out.append(entry)
-            tally.set_themes({sort: _without(themes, trigger.theme) for sort, themes in tally.themes.items()})
+            tally.themes = {sort: _without(themes, trigger.theme) for sort, themes in tally.themes.items()}
     untested = "; ".join(each.phrase for each in tally.left_out)
     return [f"untested, because of known bugs: {untested}", *warnings] if untested else warnings
 

@@ -25,17 +25,15 @@ def next_length_s(rounds: Sequence[Round]) -> int:
     """
     if not rounds:
         return _FIRST_S
-    lengths = [_TESTING_PER_OVERHEAD * each.overhead_s for each in rounds if each.testing_s and not _may_build(each)]
+    lengths = [
+        _TESTING_PER_OVERHEAD * each.overhead_s for each in rounds if each.testing_s and not each.is_first_on_machine
+    ]
     return min(max(math.ceil(median_low([SHORTEST_S, *lengths])), SHORTEST_S), _LONGEST_S)
 
 
 def recurring_overhead_s(sort: Sort, ended: Round) -> float:
     """Return the overhead of a round of this sort, without the builds and pulls that a first round may have had."""
-    return min(ended.overhead_s, sort.overhead_s) if _may_build(ended) else ended.overhead_s
-
-
-def _may_build(ended: Round) -> bool:
-    return ended.is_first_on_machine or ended.number == 1  # older tallies lack the mark
+    return min(ended.overhead_s, sort.overhead_s) if ended.is_first_on_machine else ended.overhead_s
 
 
 def fits(sort: Sort, rounds: Sequence[Round], left_s: float, fixed_s: float | None) -> bool:

@@ -6,15 +6,13 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from quorumquake.harness.campaigns.rounds.older_tallies import TallyBySort, older_round_fell_short, sort_of_older_round
-from quorumquake.harness.campaigns.tally import Count
+from quorumquake.harness.campaigns.tally import Count, Tally
 from quorumquake.harness.config.command_options import OF_LOCKSTEP
 from quorumquake.harness.core.changed_code import ChangedCode, LineCounts
 from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import AcceptedAnomaly
-from quorumquake.harness.outcomes.older_sentences import with_signature
 from quorumquake.harness.outcomes.rounds import LeftOut
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
@@ -43,7 +41,7 @@ class Recipe(msgspec.Struct, frozen=True):
     nemeses: tuple[str, ...] = ()
     options: dict[str, Any] = {}
     workload_options: dict[str, Any] = {}
-    theme: str = msgspec.field(default="", name="focus")  # the name in JSON is released
+    theme: str = ""
     without: tuple[str, ...] = ()
     sort: str = ""
     purpose: str = ""
@@ -86,14 +84,14 @@ class Round(msgspec.Struct):
         doubted: the anomalies that rest on time, and that prove nothing because of that crowding.
         line_counts: how often its stores ran the lines of ``--diff``; None if they did not count.
         only_fell_short: whether it is unknown only for too few operations or faults, a check out of time, or an
-            accepted bug. None in older tallies.
+            accepted bug.
         permitted_loss: the transfers that its disaster has lost, if TiKV permits that.
     """
 
     number: int
     recipe: Recipe
     code: ExitCode
-    findings: list[Finding] = msgspec.field(default_factory=list, name="symptoms")  # the name in JSON is released
+    findings: list[Finding] = []
     testing_s: Seconds = 0.0
     overhead_s: Seconds = 0.0
     reached: dict[str, int] = {}
@@ -110,15 +108,8 @@ class Round(msgspec.Struct):
     crowding: str = ""
     doubted: list[str] = []
     line_counts: LineCounts | None = None
-    only_fell_short: bool | None = None
+    only_fell_short: bool = False
     permitted_loss: str = ""
-
-    def __post_init__(self) -> None:
-        """Name the sort of a round from an older tally."""
-        recipe = self.recipe
-        if not recipe.sort:
-            sort = sort_of_older_round(recipe.workload, recipe.nemeses, recipe.theme)
-            self.recipe = msgspec.structs.replace(recipe, sort=sort)
 
     @property
     def has_verdict(self) -> bool:
@@ -128,27 +119,31 @@ class Round(msgspec.Struct):
     @property
     def is_suspicious(self) -> bool:
         """Whether the round is unknown, and may have seen something wrong."""
-        fell_short = older_round_fell_short(self.findings) if self.only_fell_short is None else self.only_fell_short
-        return self.code == ExitCode.UNKNOWN and (bool(self.doubted) or not fell_short)
+        return self.code == ExitCode.UNKNOWN and (bool(self.doubted) or not self.only_fell_short)
 
 
-class RoundsTally(TallyBySort):
+class RoundsTally(Tally):
     """Everything that ``--resume`` needs to continue a search. ``drawn`` also counts the rounds that never ended.
 
     Attributes:
         nemeses: the nemeses from which the search drew last.
         left_out: the triggers of known bugs that the search does not draw.
         diff: that of ``--diff``. ``changed_code`` is its executable part in the build that the search tested last.
+        sorts_drawn: how many rounds each sort has drawn. Change it through ``count_round``.
+        themes: the themes of each sort that the machines offer.
+        follow_ups: for the label of a broken rule, the numbers of the rounds that were drawn to show its harm.
     """
 
     rounds: list[Round] = msgspec.field(default_factory=list)
     nemeses: tuple[str, ...] = ()
     search: Literal["rounds"] = "rounds"
-    schema_version: Literal[1] = 1
+    schema_version: Literal[7] = 7
     left_out: list[LeftOut] = msgspec.field(default_factory=list)
-    has_facts: bool = True
     diff: Diff | None = None
     changed_code: ChangedCode | None = None
+    sorts_drawn: dict[str, Count] = msgspec.field(default_factory=dict)
+    themes: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
+    follow_ups: dict[str, list[int]] = msgspec.field(default_factory=dict)
 
     @property
     def given_to_all(self) -> dict[str, Any]:
@@ -160,7 +155,7 @@ class RoundsTally(TallyBySort):
         """The options that only rounds of single requests take."""
         return {name: value for name, value in self.given.items() if name in OF_LOCKSTEP}
 
-    def add_facts(self) -> None:
-        """Give the crashes of an older tally today's signatures."""
-        for each in self.rounds:
-            each.findings = list(map(with_signature, each.findings))
+    def count_round(self, sort: str) -> None:
+        """Count a round that this sort has drawn."""
+        self.drawn += 1
+        self.sorts_drawn[sort] = self.sorts_drawn.get(sort, 0) + 1

@@ -10,7 +10,6 @@ import msgspec
 
 from quorumquake.harness.campaigns.forgiveness import may_forgive
 from quorumquake.harness.campaigns.tally import Count, Tally
-from quorumquake.harness.config.public_options import public_command_line
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.history.run_folder import REPORT, SCENARIO
@@ -47,13 +46,12 @@ class SimulatedTally(Tally, kw_only=True):
     parents: list[Count] = msgspec.field(default_factory=list)
     smallest: dict[str, SmallestRun] = msgspec.field(default_factory=dict)
     search: Literal["simulated"] = "simulated"
-    schema_version: Literal[2] = 2
+    schema_version: Literal[7] = 7
 
     def locate(self, folder: Path) -> None:
         """Let the summary name its files as they are reached from here, given the search's ``folder``."""
         self.summary.folder = str(folder)
         for finding in self.summary.findings:
-            finding.command = public_command_line(finding.command)  # releases before 0.7.0 have stored credentials
             if (kept := self.smallest.get(finding.name)) and kept.folder:
                 path = Path(os.path.normpath(folder / kept.folder))
                 finding.report = str(path / REPORT)

@@ -19,7 +19,8 @@ from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import CheckCase, Feature, ServerNeeds
 from quorumquake.harness.features.table.engine import engine_settings, load_and_evict
-from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.stored.spec import read_description
 from quorumquake.reports.table import table_sections
 from quorumquake.workloads.table import ENGINE_MB, LOOKUPS, MIN_LOOKUPS, Table
 
@@ -95,8 +96,7 @@ class TableReads(Feature):
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         if case.in_progress:
             return checkers
-        stored = read_if_sound(case.folder.spec, dict[str, Any]) if case.folder else None
-        names = node_names((stored or {}).get("description"), case.history)
+        names = node_names(case.folder and read_description(case.folder), case.history)
         return [*checkers, TableChecker(cast("Table", case.workload).set_up(), names)]
 
     def amend(self, results: Results, case: CheckCase) -> Results:

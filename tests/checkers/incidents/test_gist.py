@@ -7,10 +7,9 @@ from quorumquake.checkers.incidents.diagnosis import with_incidents
 from quorumquake.checkers.incidents.gist import after_gist, gist
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
-from quorumquake.reports.leading import with_leading_first
 from quorumquake.reports.wording import headline
 
 WHERE = "egion 76 on kv4 went wrong"
@@ -28,12 +27,6 @@ def test_the_headline_and_the_incident_of_each_anomaly_quote_its_explanation():
         assert WHERE in results.incidents[0].sentence, name
         assert WHERE in headline(results), name
         assert "More follows" not in headline(results), name
-
-
-def test_the_stored_incident_of_an_earlier_release_gets_a_sentence_on_its_run():
-    definition = ANOMALIES["stalled-replica"].sentence
-    (incident,) = with_leading_first(invalid("stalled-replica", [Incident("stall", definition, proof=[0])])).incidents
-    assert (incident.sentence, incident.details) == (f"R{WHERE}.", [definition])
 
 
 @pytest.mark.parametrize(

@@ -48,7 +48,7 @@ def fuzzed(tmp_path):
 
 def resumed(folder, findings):
     """Return the summary of a search whose tally has been stored."""
-    ended = Round(1, Recipe("fuzz", 1), ExitCode.ANOMALY, findings, folder="round1")
+    ended = Round(1, Recipe("fuzz", 1, sort="programs"), ExitCode.ANOMALY, findings, folder="round1")
     write_tally(folder, RoundsTally(1, None, {}, rounds=[ended]))
     return summarise_search(folder, read_tally(folder, RoundsTally), ExitCode.ANOMALY)
 

@@ -90,7 +90,10 @@ def fuzz_with(*exits, has_program, entries=()):
 
 def searched(*findings):
     codes = [ExitCode.UNKNOWN if each[0].name == "unknown" else ExitCode.ANOMALY for each in findings]
-    rounds = [Round(at + 1, Recipe("bank", 1), codes[at], each) for at, each in enumerate(findings)]
+    rounds = [
+        Round(at + 1, Recipe("bank", 1, sort="guided"), codes[at], each, only_fell_short=True)
+        for at, each in enumerate(findings)
+    ]
     return summarise_search(Path("search"), RoundsTally(1, None, {}, rounds=rounds), ExitCode.ANOMALY)
 
 

@@ -19,7 +19,7 @@ from quorumquake.harness.campaigns.rounds.summary import code_of_search, why_bli
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.simulated.tally import SimulatedTally
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.finding import UNKNOWN, Finding
+from quorumquake.harness.core.finding import UNKNOWN
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import INVOKE, OK, Op
@@ -31,7 +31,7 @@ from quorumquake.harness.outcomes.simulated import SearchSummary
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import make_spec
 
-BANK = Recipe("bank", 1)
+BANK = Recipe("bank", 1, sort="guided")
 HISTORY = History.from_ops([Op(0, 0, 0, INVOKE, "read", None), Op(1, 1, 0, OK, "read", 1)])
 LOST = Anomaly("lost-update", [], "lost-update: money vanished")
 
@@ -84,13 +84,6 @@ def test_a_search_forgives_an_accepted_bug_that_may_hide_others():
     assert (left.valid, search_with(round_with(left))) == ("unknown", 0)
 
 
-@pytest.mark.parametrize(
-    ("signature", "code"), [("coverage coverage: * successful", 0), ("coverage servers coverage: * successful", 3)]
-)
-def test_an_older_tally_is_forgiven_only_too_few_operations(signature, code):
-    assert search_with(Round(1, BANK, ExitCode.UNKNOWN, [Finding(UNKNOWN, signature, "")])) == code
-
-
 def test_no_round_ignores_the_wrong_answers_of_client_go():
     assert round_spec(RoundOrder(1, Recipe("raw", 1), 90, {"client": "client-go"})).client_anomalies == "unknown"
     assert round_spec(RoundOrder(1, Recipe("raw", 1), 90, {})).client_anomalies == "unknown"
@@ -117,7 +110,7 @@ def test_programs_only_fall_short_if_client_go_has_survived(client_ended):
     ],
 )
 def test_a_search_is_unknown_without_what_the_user_has_named(workload, given, missed):
-    ended = Round(1, Recipe("fuzz", 1, ("kill", "pause")), ExitCode.VALID, unverified=["pause"])
+    ended = Round(1, Recipe("fuzz", 1, ("kill", "pause"), sort="programs"), ExitCode.VALID, unverified=["pause"])
     tally = RoundsTally(1, workload, given, rounds=[ended])
     assert code_of_search(tally) == (3 if missed else 0)
     assert missed in "".join(why_blind(tally))

@@ -80,7 +80,7 @@ def test_a_search_soon_tries_raw_with_both_api_versions(tmp_path, seed):
 
 def test_a_search_that_cannot_draw_the_missing_api_version_goes_on(tmp_path):
     tally = RoundsTally(1, None, {"kv-config": "own.toml"}, nemeses=("kill",))
-    tally.rounds.append(Round(1, Recipe("raw", 1, options={"api-version": 1}), ExitCode.VALID))
+    tally.rounds.append(Round(1, Recipe("raw", 1, options={"api-version": 1}, sort="guided"), ExitCode.VALID))
     later = [each.recipe for each in search(tmp_path, 24, tally=tally).rounds[1:]]
     assert 1 <= sum(each.workload == "raw" for each in later) <= 4
     assert not any("api-version" in each.options for each in later)
@@ -97,9 +97,9 @@ def test_a_search_that_cannot_draw_the_missing_api_version_goes_on(tmp_path):
 )
 def test_a_workload_gets_light_rounds_while_it_starves_too_often(tmp_path, workload, reason, valid, is_light):
     tally = RoundsTally(1, "bank", {}, nemeses=("kill", "raft", "churn"))
-    unknown = Round(1, Recipe(workload, 1), ExitCode.UNKNOWN, [Finding("unknown", "coverage", reason)])
+    unknown = Round(1, Recipe(workload, 1, sort="guided"), ExitCode.UNKNOWN, [Finding("unknown", "coverage", reason)])
     Corpus(tmp_path).save(Path("yesterday"), [unknown])
-    tally.rounds += [Round(2, Recipe("bank", 1), ExitCode.VALID)] * valid
+    tally.rounds += [Round(2, Recipe("bank", 1, sort="guided"), ExitCode.VALID)] * valid
     drawn = [draw_next(tally, corpus=Corpus(tmp_path).rounds) for _ in range(10)]
     loads = {(r.options["replicas"], r.options["change-feed"], r.workload_options["accounts"]) for r in drawn}
     assert (loads == {(3, False, 20)}) == is_light
@@ -125,7 +125,7 @@ def test_the_bank_has_a_quarter_of_the_time_also_on_many_machines(tmp_path, mach
 @pytest.mark.parametrize("nemeses", [usual_nemeses(), ("kill",)])
 @pytest.mark.usefixtures("released_sorts")
 def test_outages_leave_the_bank_its_share_and_a_bank_that_cannot_start_leaves_them_theirs(nemeses):
-    tally = RoundsTally(1, None, {}, nemeses=(*nemeses, "outage"), outages=tuple(OUTAGES))
+    tally = RoundsTally(1, None, {}, nemeses=(*nemeses, "outage"), themes={"outage": tuple(OUTAGES)})
     for number in range(16):
         recipe = draw_next(tally)
         tally.rounds.append(Round(number, recipe, ExitCode.UNKNOWN, testing_s=90 * (recipe.workload != "bank")))
@@ -195,14 +195,17 @@ def test_a_corpus_teaches_the_next_search(tmp_path):
 
 
 def test_a_corpus_cannot_name_code_or_options(tmp_path):
-    foreign = [Recipe(name, 1, ("stale-lease",), {"driver": "./run", "locks": "x"}) for name in ("bank", "a.py:B") * 3]
+    foreign = [
+        Recipe(name, 1, ("stale-lease",), {"driver": "./run", "locks": "x"}, sort="guided")
+        for name in ("bank", "a.py:B") * 3
+    ]
     rounds = [Round(at, each, ExitCode.VALID, states=[str(at)]) for at, each in enumerate(foreign)]
     Corpus(tmp_path).save(tmp_path / "foreign", rounds)
     drawn = str(search(tmp_path, 20, corpus=Corpus(tmp_path)).rounds)
     assert not [word for word in ("a.py", "driver", "stale-lease", "'x'") if word in drawn]
 
 
-@pytest.mark.parametrize("content", ["", "[]", '{"rounds": [], "schema_version": 2}'])
+@pytest.mark.parametrize("content", ["", "[]", '{"rounds": [], "schema_version": 99}'])
 def test_a_damaged_file_of_a_corpus_is_named_and_kept(tmp_path, capsys, content):
     file = tmp_path / "old.states.json"
     file.write_text(content)
@@ -216,7 +219,7 @@ def test_a_damaged_file_of_a_corpus_is_named_and_kept(tmp_path, capsys, content)
 @pytest.mark.parametrize(("last", "words"), [("a", "added nothing to the 2 states"), ("c", "added 1 of 3 states")])
 def test_the_page_has_the_findings_and_then_the_new_states(tmp_path, last, words):
     rounds = [
-        Round(at, Recipe("bank", 1), ExitCode.VALID, [], 90, states=[each])
+        Round(at, Recipe("bank", 1, sort="guided"), ExitCode.VALID, [], 90, states=[each])
         for at, each in enumerate("abababa" + last, 1)
     ]
     rounds[2].code, rounds[2].findings = ExitCode.ANOMALY, [Finding("stale-read", "", "a read is old")]

@@ -147,7 +147,7 @@ def test_rounds_are_not_shortened_for_sorts_that_other_jobs_take(tmp_path, monke
 
 
 def test_jobs_share_the_time_that_is_saved_for_shrinking(tmp_path):
-    earlier = [Round(1, Recipe("bank", 1), ExitCode.VALID, testing_s=800)]
+    earlier = [Round(1, Recipe("bank", 1, sort="guided"), ExitCode.VALID, testing_s=800)]
     assert [each.shrink_s for each in orders(tmp_path, 4, earlier, jobs=4)[1]] == [50] * 4
 
 

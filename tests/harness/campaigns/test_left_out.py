@@ -48,7 +48,7 @@ def test_triggers_name_what_exists():
 def search(version, workload=None, rounds=60, **given):
     """Return the tally of a search whose rounds were all valid, and its first sentences."""
     given = {"version": version, "only-new": True} | {name.replace("_", "-"): value for name, value in given.items()}
-    tally = RoundsTally(3, workload, given, nemeses=usual_nemeses(), outages=tuple(OUTAGES))
+    tally = RoundsTally(3, workload, given, nemeses=usual_nemeses(), themes={"outage": tuple(OUTAGES)})
     said = leave_out_triggers(tally)
     for number in range(1, rounds + 1):
         tally.rounds.append(Round(number, without_triggers(draw_next(tally), tally), ExitCode.VALID, testing_s=90))
@@ -69,14 +69,14 @@ def test_the_default_release_keeps_all_that_has_a_proof():
     assert {("pessimistic",), ("fair",)} <= drawn(tally, "locks")
     assert drawn(tally, workload="weak-reads")
     assert (2,) in drawn(tally, "api-version")
-    assert set(OUTAGES) - set(tally.outages) == {"PD's disk hangs"}
+    assert set(OUTAGES) - set(tally.themes["outage"]) == {"PD's disk hangs"}
     for each in tally.rounds:
         assert each.recipe.without == (("read-committed-follower",) if each.recipe.workload == FUZZ else ())
 
 
 def test_without_the_option_the_draw_is_unchanged():
     tally, said = search("v7.5.0", only_new=False, rounds=20)
-    plain = RoundsTally(3, None, tally.given, nemeses=usual_nemeses(), outages=tuple(OUTAGES))
+    plain = RoundsTally(3, None, tally.given, nemeses=usual_nemeses(), themes={"outage": tuple(OUTAGES)})
     for each in tally.rounds:
         assert draw_next(plain) == each.recipe
         plain.rounds.append(each)
@@ -103,7 +103,7 @@ def test_only_a_release_with_the_bug_loses_its_trigger(having, lacking, workload
 @pytest.mark.parametrize(("version", "has_backups"), [("v7.5.1", False), ("v7.5.2", True), ("v8.5.4", True)])
 def test_a_release_whose_checkpoints_run_ahead_gets_no_round_with_backups(version, has_backups):
     tally, _ = search(version, rounds=0)
-    tally.set_themes({"backups": ("backups",)})
+    tally.themes = {"backups": ("backups",)}
     said = " ".join(leave_out_triggers(tally))
     assert (bool(tally.themes["backups"]), "tikv#16809" not in said) == (has_backups, has_backups)
 
@@ -160,7 +160,12 @@ def test_terminal_report_and_json_name_what_is_untested(tmp_path):
 
 def test_the_list_of_a_search_names_the_bug_that_a_new_finding_resembles(tmp_path):
     label = shipped_findings()["skipped-one-phase-lock"].resemblance(["8.1.2"])
-    ended = Round(1, Recipe("weak-reads", 1), ExitCode.ANOMALY, [Finding("outdated-answer", "", "", recognised=label)])
+    ended = Round(
+        1,
+        Recipe("weak-reads", 1, sort="guided"),
+        ExitCode.ANOMALY,
+        [Finding("outdated-answer", "", "", recognised=label)],
+    )
     text = rounds_text(
         summarise_search(tmp_path, RoundsTally(1, None, {}, rounds=[ended]), ExitCode.ANOMALY), details=True
     )

@@ -32,7 +32,7 @@ def turns(**given):
 
 
 def test_outages_come_between_the_other_rounds():
-    tally = RoundsTally(1, "bank", {}, nemeses=(*usual_nemeses(), "outage"), outages=tuple(OUTAGES))
+    tally = RoundsTally(1, "bank", {}, nemeses=(*usual_nemeses(), "outage"), themes={"outage": tuple(OUTAGES)})
     drawn = [draw_next(tally) for _ in range(12)]
     assert [number for number, each in enumerate(drawn, 1) if each.theme in OUTAGES] == [2, 4, 7, 10]
     usual = [draw_of("guided", tally, number) for number in range(8)]
@@ -40,9 +40,9 @@ def test_outages_come_between_the_other_rounds():
 
 
 def test_a_search_for_outages_has_each_in_turn_and_in_a_short_round():
-    tally = RoundsTally(1, None, GIVEN, nemeses=("kill", "churn", "outage"), outages=turns())
-    drawn = [draw_next(tally) for _ in tally.outages]
-    assert {each.theme for each in drawn} == set(tally.outages)
+    tally = RoundsTally(1, None, GIVEN, nemeses=("kill", "churn", "outage"), themes={"outage": turns()})
+    drawn = [draw_next(tally) for _ in tally.themes["outage"]]
+    assert {each.theme for each in drawn} == set(tally.themes["outage"])
     for recipe in drawn:
         length_s = sort_of(recipe).length_s(RoundOrder(1, recipe, 600, GIVEN))
         plan = plan_round(RoundOrder(1, recipe, length_s, GIVEN), "runs")

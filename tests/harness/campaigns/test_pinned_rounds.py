@@ -89,7 +89,7 @@ def orders_of(search, seed, folder, corpus=None):
     given = search.given
     if "topology" in given:
         given = with_topology_read({"topology": str(folder / "topology.yaml"), "version": "v8.5.4"})
-    tally = RoundsTally(seed, search.workload, given, nemeses=search.nemeses, outages=search.outages)
+    tally = RoundsTally(seed, search.workload, given, nemeses=search.nemeses, themes={"outage": search.outages})
     leave_out_triggers(tally, search.version)
     luck = random.Random(seed).random
     orders = []

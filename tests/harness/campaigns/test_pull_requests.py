@@ -133,7 +133,7 @@ def test_a_continued_search_keeps_its_diff_and_refuses_another(tmp_path):
 
 def summary_of(folder, counts, code=CODE, given=None):
     """Return the summary of valid rounds with these counts. An exit code stands for such a round that ran the line."""
-    valid = Round(1, Recipe("bank", 1), ExitCode.VALID, testing_s=90)
+    valid = Round(1, Recipe("bank", 1, sort="guided"), ExitCode.VALID, testing_s=90)
     rounds = [
         replace(valid, code=each, line_counts=RAN) if isinstance(each, ExitCode) else replace(valid, line_counts=each)
         for each in counts

@@ -24,7 +24,7 @@ SORT = "single-requests"
 
 def recipes(seed=1, rounds=12, workload=None, lengths=(120,), reported="", **given):
     given = {name.replace("_", "-"): value for name, value in given.items()}
-    tally = RoundsTally(seed, workload, given, nemeses=usual_nemeses(), outages=tuple(OUTAGES))
+    tally = RoundsTally(seed, workload, given, nemeses=usual_nemeses(), themes={"outage": tuple(OUTAGES)})
     leave_out_triggers(tally)
     for number in range(rounds):
         recipe = without_triggers(draw_next(tally, version=reported), tally)

@@ -50,7 +50,7 @@ from tests.support.rounds import draw_of, plan_round
 from tests.support.scripted_worker import Scripted
 
 POOL = ("partition", "kill", "pause", "clock", "requests", "raft", "churn")
-BANK = Recipe("bank", 1)
+BANK = Recipe("bank", 1, sort="guided")
 
 
 def recipes(tally, nemeses=POOL, number=400):
@@ -97,7 +97,7 @@ def test_no_follower_hibernates_in_a_round_that_waits_for_its_request_for_votes(
 @pytest.mark.parametrize("others", [(), ("raft", "churn", "requests"), ("kill", "raft"), ("schedule", "pd")])
 def test_a_round_kills_few_clients_whatever_its_other_faults(others, tmp_path, monkeypatch):
     monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
-    order = RoundOrder(1, Recipe("bank", 1, ("client-kill", *others)), 90, {"client": "client-go"})
+    order = RoundOrder(1, Recipe("bank", 1, ("client-kill", *others), sort="guided"), 90, {"client": "client-go"})
     with without_engine(lambda _: None):
         faults = plan_round(order, str(tmp_path)).schedule.faults
     assert 2 <= sum(fault.kind == "client-kill" for fault in faults) <= 4
@@ -116,7 +116,9 @@ def test_a_round_of_programs_reports_what_tikv_did_and_how_to_repeat_it(tmp_path
     result = FuzzResult("docker", 1, ".", "ignore", ["--version", "v8.1.0"], crashes=["kv1 crashed"])
     result.findings = [FuzzFinding(trace, of_library, 9, 9), FuzzFinding(trace, of_tikv, 9, 9, folder="finding-2")]
     result.conclude((), client_ended=False)
-    ended = Round(3, Recipe("fuzz", 1), ExitCode.ANOMALY, outcome_of_programs(result).findings, folder="round3")
+    ended = Round(
+        3, Recipe("fuzz", 1, sort="programs"), ExitCode.ANOMALY, outcome_of_programs(result).findings, folder="round3"
+    )
     assert [(each.summary, each.repeat) for each in grouped_findings([ended], tmp_path)] == [
         ("by the store", f"quorumquake fuzz {tmp_path}/round3/finding-2/program.json --version v8.1.0"),
         ("kv1 crashed", ""),
@@ -166,10 +168,10 @@ def test_an_old_release_gets_no_mode_that_it_lacks():
 @pytest.mark.parametrize(("code", "is_varied"), [(ExitCode.VALID, True), (ExitCode.UNKNOWN, False)])
 def test_a_round_with_a_verdict_and_a_new_state_is_varied(rare, code, is_varied):
     rounds = [
-        Round(each, Recipe("bank", 1, ("pause",)), ExitCode.VALID, reached={"merges": 4 + each % 4})
+        Round(each, Recipe("bank", 1, ("pause",), sort="guided"), ExitCode.VALID, reached={"merges": 4 + each % 4})
         for each in range(9)
     ]
-    rounds.append(Round(9, Recipe("bank", 2, ("clock",)), code, **rare))
+    rounds.append(Round(9, Recipe("bank", 2, ("clock",), sort="guided"), code, **rare))
     seeds = {each.seed for each in recipes(RoundsTally(1, "bank", {}, rounds=rounds), number=20)}
     assert seeds & {1, 2} == ({2} if is_varied else set())  # a variant may keep the seed
 
@@ -187,6 +189,7 @@ def test_the_usual_overhead_becomes_a_fifth_and_no_round_makes_up_for_earlier_on
     rounds = []
     for number, overhead_s in enumerate(overheads, start=1):
         rounds.append(Round(number, BANK, ExitCode.VALID, testing_s=next_length_s(rounds), overhead_s=overhead_s))
+        rounds[0].is_first_on_machine = True
     usual_s = overheads[-1]
     assert 0.09 < usual_s / (usual_s + next_length_s(rounds)) <= 0.2
     assert max(each.testing_s for each in rounds) <= max(120, 5 * usual_s)
@@ -216,7 +219,7 @@ def test_the_summary_of_a_crash_has_its_message_and_source_line_but_no_backtrace
 def test_a_round_without_a_verified_fault_is_unknown(tmp_path):
     finished = run(plan_run(make_spec("bank", nemesis="none", seed=1, time_limit="5s", out=tmp_path)))
     assert summarise_run(RoundOrder(1, BANK, 5, {}), finished).code == ExitCode.VALID
-    ended = summarise_run(RoundOrder(1, Recipe("bank", 1, ("kill",)), 5, {}), finished)
+    ended = summarise_run(RoundOrder(1, Recipe("bank", 1, ("kill",), sort="guided"), 5, {}), finished)
     assert (ended.code, ended.unverified) == (ExitCode.UNKNOWN, ["kill"])
 
 
@@ -224,7 +227,7 @@ def test_a_round_without_a_verified_fault_is_unknown(tmp_path):
     ("codes", "code"), [([], 3), ([0, 0, 0, 3], 3), ([0, 0, 0, 0, 3], 0), ([0] * 9 + [4], 4), ([5, 3, 1], 1)]
 )
 def test_only_a_few_unknown_rounds_may_pass(codes, code):
-    assert code_of_rounds([Round(1, BANK, ExitCode(each)) for each in codes]) == code
+    assert code_of_rounds([Round(1, BANK, ExitCode(each), only_fell_short=True) for each in codes]) == code
 
 
 def with_bug(order):

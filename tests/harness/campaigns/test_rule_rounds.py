@@ -29,7 +29,9 @@ from tests.support.scripted_worker import Scripted
 
 PARENT = Recipe("scans", 7, ("raft",), {"commit": "async"}, sort="guided")
 KNOWN = replace(FORGOTTEN, recognised=shipped_findings()["forgotten-lock"].match([]))
-OF_BANK = Round(0, Recipe("bank", 1), ExitCode.UNKNOWN, testing_s=90)  # so that no round of the bank is due
+OF_BANK = Round(
+    0, Recipe("bank", 1, sort="guided"), ExitCode.UNKNOWN, testing_s=90
+)  # so that no round of the bank is due
 
 
 @pytest.fixture
@@ -43,7 +45,7 @@ def valid_round(number, *found):
     history = History.from_ops(Op(at, 0, 0, each, "read", None) for at, each in enumerate((INVOKE, OK)))
     results = Results(valid=True, exit_code=0, rules=rules_with(*found))
     finished = Finished(None, results, history, ExitCode.VALID, "", False)
-    return replace(summarise_run(RoundOrder(number, Recipe("bank", 1), 90, {}), finished), recipe=PARENT)
+    return replace(summarise_run(RoundOrder(number, Recipe("bank", 1, sort="guided"), 90, {}), finished), recipe=PARENT)
 
 
 def search_after(*found, workload=None, given=None, nemeses=None):
@@ -82,9 +84,9 @@ def test_a_new_rule_gets_three_variants_also_across_a_resume(tmp_path):
     assert drawn(tally, 9) == drawn(search_after(KNOWN), 9) == drawn(search_after(), 9)
 
 
-def test_the_variant_of_a_focused_round_in_an_older_tally_is_focused_and_says_why_it_was_drawn(tmp_path, capsys):
+def test_the_variant_of_a_focused_round_is_focused_and_says_why_it_was_drawn(tmp_path, capsys):
     tally = search_after(broken("safe-ts"), workload="register")
-    tally.rounds[0].recipe = Recipe("register", 7, ("raft",), theme="raft-kill")
+    tally.rounds[0].recipe = Recipe("register", 7, ("raft",), theme="raft-kill", sort="focused")
     write_tally(tmp_path, tally)
     order = Rounds(tmp_path, read_tally(tmp_path, RoundsTally), 90, ()).draw(Scripted(None)).args[0]
     assert (order.recipe.sort, order.recipe.theme, order.recipe.seed) == ("focused", "raft-kill", 7)
@@ -105,7 +107,7 @@ def test_variants_keep_what_the_user_has_fixed():
 
 def test_a_variant_with_the_bank_does_not_inherit_the_longest_tick():
     tally = search_after(broken("one-lock"))
-    tally.rounds[0].recipe = Recipe("scans", 7, ("raft",), {"tick-ms": 1000})
+    tally.rounds[0].recipe = Recipe("scans", 7, ("raft",), {"tick-ms": 1000}, sort="guided")
     ticks = {each.workload: each.options["tick-ms"] for each in drawn(tally, 3)}
     assert ticks == {"bank": 400, "append": 1000}
 

@@ -65,7 +65,9 @@ def test_a_sort_whose_rounds_are_no_runs_is_drawn_carried_out_and_repeated(tmp_p
 @pytest.mark.parametrize(("given", "inserted"), [({}, 3), ({"kv": 5}, 0)])
 def test_a_new_sort_leaves_the_other_sorts_their_rounds_also_across_a_resume(tmp_path, monkeypatch, given, inserted):
     def drawn(rounds):
-        write_tally(tmp_path, RoundsTally(1, "bank", given, nemeses=usual_nemeses(), outages=("a store is dead",)))
+        write_tally(
+            tmp_path, RoundsTally(1, "bank", given, nemeses=usual_nemeses(), themes={"outage": ("a store is dead",)})
+        )
         for _ in range(rounds):
             tally = read_tally(tmp_path, RoundsTally)
             yield draw.draw_next(tally)

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.usefixtures("assumed_engine")
 def surveyed(workload, given, version="8.5.4"):
     tally = RoundsTally(1, workload, given, nemeses=given.get("nemesis", usual_nemeses()))
     offer = Storms().offer(RoundOrder(0, draw_sample(tally), 90, given, version=version), None, tally.nemeses)
-    tally.set_themes({"storm": offer.themes})
+    tally.themes = {"storm": offer.themes}
     return tally, offer.notes
 
 

@@ -34,7 +34,7 @@ def search(tmp_path, monkeypatch):
         clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
         monkeypatch.setattr(source, "time", clock)
         tally = RoundsTally(1, workload, {"client": "client-go"} if workload else {}, nemeses=usual_nemeses())
-        tally.set_themes(THEMES)
+        tally.themes = dict(THEMES)
         rounds = source.Rounds(tmp_path, tally, length_s, (), deadline=limit_s)
         while task := rounds.draw(Scripted(None)):
             order = task.args[0]

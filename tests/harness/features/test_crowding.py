@@ -114,7 +114,7 @@ def test_a_long_run_keeps_the_crowding_of_its_parts():
 
 def test_valid_rounds_do_not_outvote_a_doubted_stall(tmp_path):
     MACHINE.append(RunFolder(tmp_path), samples(0, 300))
-    recipe = Recipe("bank", 1)
+    recipe = Recipe("bank", 1, sort="guided")
     finished = SimpleNamespace(results=amended(RunFolder(tmp_path)), history=HISTORY, code=ExitCode.UNKNOWN)
     doubted = summarise_run(RoundOrder(1, recipe, 90, {}), finished)
     tally = RoundsTally(1, None, {}, rounds=[doubted, *[Round(2, recipe, ExitCode.VALID)] * 20])

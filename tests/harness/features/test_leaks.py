@@ -212,7 +212,9 @@ def test_a_drafted_entry_accepts_the_same_leak_and_no_other(original, tmp_path):
 
 def test_a_search_lists_a_leak_that_fails_nothing(original, tmp_path):
     run = copy_with(original, tmp_path / "run", record(LEAK), leaks="report")
-    tally = RoundsTally(1, None, {}, rounds=[summarise_run(RoundOrder(1, Recipe("bank", 1), 90, {}), run)])
+    tally = RoundsTally(
+        1, None, {}, rounds=[summarise_run(RoundOrder(1, Recipe("bank", 1, sort="guided"), 90, {}), run)]
+    )
     summary = summarise_search(tmp_path, tally, code_of_search(tally))
     (listed,) = (each.listed() for each in summary.findings)
     assert (summary.exit_code, listed.status, listed.title) == (0, "new", "leaked-snapshots")

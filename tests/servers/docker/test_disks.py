@@ -17,11 +17,11 @@ from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import ROOT
 from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
-from quorumquake.harness.check.stored_run import read_description
 from quorumquake.harness.config.given_options import docker_options
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.kept_data import read_kept_data
+from quorumquake.harness.stored.spec import read_description
 from quorumquake.nemesis.registry import select
 from tests.support.docker.shell import SMALL, SMALLEST, cleaning
 from tests.support.needs import need_disks

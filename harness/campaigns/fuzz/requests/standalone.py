@@ -15,8 +15,7 @@ def source_of(trace: Trace, violation: Violation, about: str, keyspace: str) -> 
         ours, theirs = theirs, ours
     numbered = [(step, sent) for step, outcome in enumerate(ours, start=1) for sent in outcome.sent]
     wrong = [place for place, (step, _) in enumerate(numbered) if step in violation.steps]
-    lacks_prewrite = bool(violation.former_rule)
-    if violation.rule == "feed-missing-write" and "wait" in trace.program.kinds and not lacks_prewrite:
+    if violation.rule == "feed-missing-write" and "wait" in trace.program.kinds and not violation.lacks_prewrite:
         wrong = []  # the program does not compare resolved timestamps, so it only prints them
     other = [sent for outcome in theirs for sent in outcome.sent]
     return standalone_source([sent for _, sent in numbered], wrong, about, keyspace=keyspace, other=other)

@@ -40,7 +40,8 @@ SENTENCES = {
 def write(path, content, *, is_older):
     content = msgspec.to_builtins(content)
     if is_older:
-        del content["has_facts"]
+        content.pop("has_facts", None)
+        content["schema_version"] = 1
     path.write_text(json.dumps(content))
 
 

@@ -1,0 +1,25 @@
+"""``drill.json``."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorumquake.harness.config.public_options import public_options
+from quorumquake.harness.core.disasters import DISASTERS
+from quorumquake.harness.stored.formats import Content, Format, Step
+
+
+def _add_parts(drill: Content) -> None:
+    """0.6.0 did not store the failures of each run of a repeat, but they follow from the rows."""
+    failures = [row["failure"] for row in drill.get("rows", ())]
+    usual = [failure for failure in failures if failure not in DISASTERS]
+    disasters = [[failure] for failure in failures if failure in DISASTERS]
+    drill["parts"] = [usual, *disasters] if usual or not disasters else disasters
+
+
+def _remove_credentials(drill: Content) -> None:
+    """0.6.0 stored all of ``--driver``."""
+    drill["settings"] = public_options(drill.get("settings", {}))
+
+
+DRILL_FILE: Final = Format("the result of a drill", Step(1, _add_parts, unless="parts"), Step(2, _remove_credentials))

@@ -1,0 +1,48 @@
+"""``results.json`` of a run or an epoch. Its ``schema_version`` stays 1, so that older releases read it too."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.checkers.incidents.gist import gist_sentence
+from quorumquake.harness.core.credentials import without_queries
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.stored.formats import Content, Format, Step
+from quorumquake.harness.stored.sentences import facts_of_anomaly
+
+
+def _add_facts(results: Content) -> None:
+    """Releases up to 0.5.0 stored only the sentence of an anomaly."""
+    for holder in (*results.get("verdicts", ()), *results.get("known", ())):
+        for anomaly in holder.get("anomalies", ()):
+            if facts := facts_of_anomaly(anomaly["name"], anomaly["explanation"], anomaly["ops"]):
+                anomaly["facts"] = facts
+
+
+def _describe_incidents(results: Content) -> None:
+    """In releases up to 0.6.0, the sentence of some incidents was only the definition of their anomaly."""
+    definitions = {description.sentence: name for name, description in ANOMALIES.items()}
+    for incident in results.get("incidents", ()):
+        if name := definitions.get(incident["sentence"]):
+            anomalies = msgspec.convert(results, Results, str_keys=True).anomalies()
+            proof = [anomalies[place] for place in incident.get("proof", ()) if 0 <= place < len(anomalies)]
+            if proof and proof[0].name == name:
+                incident["details"] = [incident["sentence"], *incident.get("details", ())]
+                incident["sentence"] = gist_sentence(proof[0])
+
+
+def _remove_queries(results: Content) -> None:
+    """Releases up to 0.6.0 quoted the query of an HTTP request, which can have a credential."""
+    for verdict in results.get("verdicts", ()):
+        verdict["note"] = without_queries(verdict.get("note", ""))
+
+
+RESULTS_FILE: Final = Format(
+    "the result of a run",
+    Step(1, _add_facts, unless="has_facts"),
+    Step(2, _describe_incidents),
+    Step(3, _remove_queries),
+)

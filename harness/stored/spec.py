@@ -1,0 +1,35 @@
+"""``spec.json`` of a run. Its ``schema_version`` is the format of the run folder, which no step changes."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.stored.formats import Content, Format, Step
+
+
+def _move_mode_of_spec(spec: Content) -> None:
+    """The bank of the first release had the workload option ``mode``, which is ``--locks`` today."""
+    if spec.get("workload") == "bank" and "mode" in spec.get("workload_options", ()):
+        spec["locks"] = spec["workload_options"].pop("mode")
+        spec["command"] = spec.get("command", "").replace("--workload-opt mode=", "--locks ")
+
+
+def _only_report(spec: Content) -> None:
+    """In runs up to 0.6.0, broken rules and leaks fail the run only on request."""
+    spec["only_reports"] = True
+
+
+SPEC_FILE: Final = Format(
+    "the spec of a run", Step(1, _move_mode_of_spec), Step(2, _only_report, unless="only_reports")
+)
+
+
+def spec_content(folder: RunFolder) -> Content:
+    """Return the content of a run's ``spec.json``; empty if the file is missing or damaged."""
+    return SPEC_FILE.read_if_sound(folder.spec, Content) or {}
+
+
+def read_description(folder: RunFolder) -> Any:
+    """Return the cluster's description (versions, addresses) from a run's ``spec.json``; None if it is unreadable."""
+    return spec_content(folder).get("description")
