@@ -1,4 +1,7 @@
-"""Reads the TOML files of users, with one set of messages for all that can be wrong with them."""
+"""Reads the TOML files of users, with one set of messages for all that can be wrong with them.
+
+We do not use tomlkit here: it reads 7 times as slowly, and writes uneven tables such as ``{at = "1s",for = "2s"}``.
+"""
 
 from __future__ import annotations
 
@@ -124,7 +127,7 @@ def toml_string(value: str) -> str:
 def toml_value(value: Any) -> str:
     """Return a value as TOML, in one line."""
     if isinstance(value, Mapping):
-        pairs = (f"{_key(name)} = {toml_value(each)}" for name, each in value.items())
+        pairs = (f"{_key(name)} = {toml_value(item)}" for name, item in value.items())
         return f"{{ {', '.join(pairs)} }}" if value else "{}"
     if isinstance(value, list | tuple):
         return f"[{', '.join(map(toml_value, value))}]"

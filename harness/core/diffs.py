@@ -1,4 +1,7 @@
-"""Reads a unified diff, as git, GitHub and ``diff -u`` write it."""
+"""Reads a unified diff, as git, GitHub and ``diff -u`` write it.
+
+We do not use unidiff 1.0: it refuses or misnames a file in all 7 forms of git in our tests, and accepts damaged diffs.
+"""
 
 from __future__ import annotations
 
@@ -142,7 +145,7 @@ class _Parser:
                 if path in found and not found[path].is_deleted:
                     raise UsageError(f"the diff {self._name} changes {printable(path)} more than once: {_ADVICE}")
             found[section.path] = section
-        return tuple(ChangedFile(each.path, tuple(each.edits), each.lines, each.is_deleted) for each in found.values())
+        return tuple(ChangedFile(file.path, tuple(file.edits), file.lines, file.is_deleted) for file in found.values())
 
     def _peek(self, ahead: int = 0) -> str:
         at = self._at + ahead

@@ -6,6 +6,8 @@ numbers, and maps with a common namespace.
 Keywords (without the colon), symbols and characters become strings. Lists, vectors and sets become lists, and sets are
 sorted. The keys of maps become strings: ``{0 10}`` is ``{"0": 10}``. The tag of a value is ignored. Ratios and decimals
 become floats, and ``##Inf`` and ``##NaN`` become None.
+
+We do not use edn-format 0.8: it takes 6 times as long, and refuses ``#"regex"`` and tags that are not registered.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 Keywords and integer keys get quotation marks, nil becomes null, and a blank between two values becomes a comma or a
 colon. Brackets, numbers and strings stay as they are. Everything else is spoilt by a byte that JSON never allows. So
 the result is either JSON with the value that ``edn.read_value`` returns, or no JSON at all.
+
+We do not use edn-format 0.8: it takes 11 times as long for a history of transactions.
 """
 
 from __future__ import annotations

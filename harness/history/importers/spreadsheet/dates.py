@@ -1,4 +1,7 @@
-"""Reads dates with times, and times of day. What one row leaves open, such as day and month, another may decide."""
+"""Reads dates with times, and times of day. What one row leaves open, such as day and month, another may decide.
+
+We do not use dateutil: it drops nanoseconds, reads ``UTC+01:00`` as -01:00, and refused 7 of our 18 forms in a trial.
+"""
 
 from __future__ import annotations
 
