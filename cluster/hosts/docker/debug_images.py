@@ -39,7 +39,8 @@ class _Copy(NamedTuple):
     container: str
     folder: str  # of the program in the container
     archive: IO[bytes]
-    program: ElfProgram  # within the archive
+    start: int  # of the program in the archive
+    program: ElfProgram
 
 
 def inflated_size(engine: Engine, image: str, program: str) -> int:
@@ -81,7 +82,7 @@ def ensure_derived_image(engine: Engine, image: str, program: str) -> str:
 
 def _derive(original: str, program: str, tag: str) -> None:
     with _patient_engine() as engine, _copy_of(original, program) as copy:
-        copy.program.hide_debug_sections()
+        copy.program.hide_debug_sections(copy.archive, copy.start)
         copy.archive.seek(0)
         engine.call_blocking(engine.api.put_archive, copy.container, copy.folder, copy.archive)
         labels = {DERIVED_FROM: original, PART: "", OWNER: ""}  # the image would inherit those of the container
@@ -154,10 +155,9 @@ def _copy_of(image: str, program: str) -> Iterator[_Copy]:
             archive.seek(0)
             with tarfile.open(fileobj=archive, mode="r:") as files:
                 entry = files.next()
-            if entry is None or not entry.isfile():
-                raise UnreadableProgram("it is no file")
-            content = ElfProgram(archive, entry.offset_data, entry.size)
-            yield _Copy(name, str(PurePosixPath(path).parent), archive, content)
+                if entry is None or not entry.isfile() or (content := files.extractfile(entry)) is None:
+                    raise UnreadableProgram("it is no file")
+                yield _Copy(name, str(PurePosixPath(path).parent), archive, entry.offset_data, ElfProgram(content))
         finally:
             engine.call_blocking(remove_container, engine, name)
 

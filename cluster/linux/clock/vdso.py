@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import ctypes
 import functools
+import io
 import struct
 import time
 from collections.abc import Mapping
@@ -19,6 +20,8 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from elftools.elf.elffile import ELFFile
+from elftools.elf.sections import SymbolTableSection
 
 from quorumquake.cluster.linux.process import ProcessEnded
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -33,13 +36,6 @@ JUMP_SIZE: Final = 5  # bytes of a jump instruction
 _AT_SYSINFO_EHDR = 33  # the key of the vDSO's address in the auxiliary vector, see getauxval(3)
 _EXEC_S = 1.0  # at most; while a process starts a program, its auxiliary vector is empty
 _PAIR = struct.Struct("<QQ")
-_HEADER = struct.Struct("<16s HHI QQQ I HHHHHH")
-_SEGMENT = struct.Struct("<IIQQQQQQ")
-_SECTION = struct.Struct("<IIQQQQIIQQ")
-_SYMBOL = struct.Struct("<IBBHQQ")
-_X86_64 = 62
-_SHT_NOBITS = 8
-_SHT_DYNSYM = 11
 
 
 class Vdso(msgspec.Struct, frozen=True):
@@ -100,10 +96,13 @@ def parse(image: bytes) -> Vdso:
         EnvironmentFailure: it is not for x86-64, or a function is missing or too short for a jump.
     """
     try:
-        sections, end = _read_elf(image)
-        symbols = _symbols(image, sections)
-    except (struct.error, IndexError, ValueError, OverflowError):
-        raise EnvironmentFailure("the vDSO of this machine is not an ELF image for x86-64") from None
+        elf = ELFFile(io.BytesIO(image))
+        end, symbols = _end_of_content(elf), _symbols(elf)
+        is_known = elf.elfclass == 64 and elf["e_machine"] == "EM_X86_64"
+    except Exception:  # noqa: BLE001 (pyelftools raises many types for a damaged image)
+        is_known, end, symbols = False, 0, {}
+    if not is_known:
+        raise EnvironmentFailure("the vDSO of this machine is not an ELF image for x86-64")
     for name in ENTRIES:
         if symbols.get(name, (0, 0))[1] < JUMP_SIZE:
             raise EnvironmentFailure(f"the vDSO of this machine has no function {name} with room for a jump")
@@ -113,32 +112,24 @@ def parse(image: bytes) -> Vdso:
     return Vdso(image, {name: symbols[name][0] for name in ENTRIES}, free)
 
 
-def _read_elf(image: bytes) -> tuple[list[tuple[int, ...]], int]:
-    """The headers of the sections, and the offset at which the content of the image ends."""
-    (ident, _, machine, _, _, phoff, shoff, _, _, phentsize, phnum, shentsize, shnum, _) = _HEADER.unpack_from(image)
-    if ident[:6] != b"\x7fELF\x02\x01" or machine != _X86_64:
-        raise ValueError(ident)
-    segments = [_SEGMENT.unpack_from(image, phoff + number * phentsize) for number in range(phnum)]
-    sections = [_SECTION.unpack_from(image, shoff + number * shentsize) for number in range(shnum)]
-    ends = [phoff + phnum * phentsize, shoff + shnum * shentsize]
-    ends += [segment[2] + max(segment[5], segment[6]) for segment in segments]
-    ends += [section[4] + section[5] for section in sections if section[1] != _SHT_NOBITS]
-    return sections, max(ends)
+def _end_of_content(elf: ELFFile) -> int:
+    """Return the offset behind the last table of headers, segment or section."""
+    return max(
+        elf["e_phoff"] + elf["e_phnum"] * elf["e_phentsize"],
+        elf["e_shoff"] + elf["e_shnum"] * elf["e_shentsize"],
+        *(segment["p_offset"] + max(segment["p_filesz"], segment["p_memsz"]) for segment in elf.iter_segments()),
+        *(part["sh_offset"] + part["sh_size"] for part in elf.iter_sections() if part["sh_type"] != "SHT_NOBITS"),
+    )
 
 
-def _symbols(image: bytes, sections: list[tuple[int, ...]]) -> dict[str, tuple[int, int]]:
+def _symbols(elf: ELFFile) -> dict[str, tuple[int, int]]:
     """The offset and the size of each function of the image."""
-    found: dict[str, tuple[int, int]] = {}
-    for section in sections:
-        if section[1] != _SHT_DYNSYM:
-            continue
-        strings = sections[section[6]][4]
-        for at in range(section[4], section[4] + section[5], _SYMBOL.size):
-            name, _, _, defined, value, size = _SYMBOL.unpack_from(image, at)
-            start = strings + name
-            if defined and value + size <= len(image):
-                found[image[start : image.index(b"\0", start)].decode()] = (value, size)
-    return found
+    table = elf.get_section_by_name(".dynsym")
+    return {
+        symbol.name: (symbol["st_value"], symbol["st_size"])
+        for symbol in (table.iter_symbols() if isinstance(table, SymbolTableSection) else ())
+        if symbol["st_shndx"] != "SHN_UNDEF" and symbol["st_value"] + symbol["st_size"] <= elf.stream_len
+    }
 
 
 # The numbers: how wrong each clock is.

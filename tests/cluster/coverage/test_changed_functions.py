@@ -31,7 +31,7 @@ def killed_twice(request, tmp_path_factory):
             process.kill()
     (file,) = folder.glob("*.profraw")
     with server.open("rb") as binary:
-        yield CoverageMap(ElfProgram(binary, 0, server.stat().st_size).section, file.read_bytes()), file.read_bytes()
+        yield CoverageMap(ElfProgram(binary).section, file.read_bytes()), file.read_bytes()
 
 
 def chosen(diff, program):
@@ -118,7 +118,7 @@ def test_an_inlined_function_counts_in_each_crate_that_calls_it(tmp_path, caller
     subprocess.run([server, *callers], env={"LLVM_PROFILE_FILE": f"{tmp_path}/%m%c.profraw"}, check=True)
     content = next(tmp_path.glob("*.profraw")).read_bytes()
     with server.open("rb") as binary:
-        program = CoverageMap(ElfProgram(binary, 0, server.stat().st_size).section, content)
+        program = CoverageMap(ElfProgram(binary).section, content)
         functions = changed_functions(diff_of(library.replace("count", "len"), library, "shared.rs"), program, "kv:1")
     code = ChangedCode("kv:1", functions, CounterFile("", program.counters_at, program.counters))
     add_counts(counts := LineCounts(), code, content)

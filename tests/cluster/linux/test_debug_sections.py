@@ -31,7 +31,7 @@ def plain(tmp_path_factory):
 
 def program_in(content):
     file = io.BytesIO(BEFORE + content + bytes(512))
-    return ElfProgram(file, len(BEFORE), len(content)), file
+    return ElfProgram(io.BytesIO(content)), file
 
 
 @pytest.mark.parametrize(("form", "size"), [("zlib-gnu", PADDING), ("zlib-gabi", PADDING), ("none", 0)])
@@ -42,7 +42,7 @@ def test_compressed_sections_are_measured_and_hidden(plain, tmp_path, form, size
     program, file = program_in(content)
     assert program.inflated_size == size
 
-    program.hide_debug_sections()
+    program.hide_debug_sections(file, len(BEFORE))
     hidden = file.getvalue()[len(BEFORE) : -512]
     assert hidden == content.replace(b"debug_str", b"nodbg_str").replace(b"debug_pub", b"nodbg_pub")
     assert program_in(hidden)[0].inflated_size == 0
