@@ -23,7 +23,7 @@ from quorumquake.cluster.tikv.settings.leaks import longest_leak_timers
 from quorumquake.cluster.tikv.settings.values import Table
 from quorumquake.cluster.tikv.setup.layout import DATA
 from quorumquake.cluster.tikv.status.meter import reachable_status_address
-from quorumquake.cluster.tikv.status.metrics_page import fetch_page
+from quorumquake.cluster.tikv.status.metrics_page import fetch_page, samples_in
 from quorumquake.cluster.tikv.status.replica_state import read_replica_state
 from quorumquake.harness.core import leaks
 from quorumquake.harness.core.leaks import HOLDINGS, Reading
@@ -35,23 +35,21 @@ _NAMED: Final = 5  # files or replicas in a reading
 _BUSY_LEVEL_0: Final = 4  # files; with many, a store postpones the deletion of ranges
 _OLD_SNAPSHOT_S: Final = 20  # it also keeps the ranges that a snapshot can read
 
+# A series is the name of a gauge, and then the values of its labels.
 _GAUGES: Final = {
-    leaks.SNAPSHOTS: 'tikv_engine_num_snapshots{db="kv"}',
-    leaks.WAITING_LOCKS: 'tikv_lock_wait_queue_entries_gauge_vec{type="waiters"}',
-    leaks.COMMANDS: "tikv_scheduler_contex_total",  # so spelled
-    leaks.FEED_CONNECTIONS: "tikv_cdc_grpc_connection_count",
-    leaks.FEED_REGIONS: "tikv_cdc_captured_region_total",
-    leaks.FEED_BYTES: "tikv_cdc_sink_memory_bytes",
-    leaks.REPLICAS: 'tikv_raftstore_region_count{type="region"}',  # less those that PD lists
-    leaks.RANGES: "tikv_pending_delete_ranges_of_stale_peer",
+    leaks.SNAPSHOTS: ("tikv_engine_num_snapshots", "kv"),
+    leaks.WAITING_LOCKS: ("tikv_lock_wait_queue_entries_gauge_vec", "waiters"),
+    leaks.COMMANDS: ("tikv_scheduler_contex_total",),  # so spelled
+    leaks.FEED_CONNECTIONS: ("tikv_cdc_grpc_connection_count",),
+    leaks.FEED_REGIONS: ("tikv_cdc_captured_region_total",),
+    leaks.FEED_BYTES: ("tikv_cdc_sink_memory_bytes",),
+    leaks.REPLICAS: ("tikv_raftstore_region_count", "region"),  # less those that PD lists
+    leaks.RANGES: ("tikv_pending_delete_ranges_of_stale_peer",),
 }
-_OLDEST: Final = 'tikv_engine_oldest_snapshot_duration{db="kv"}'
-_STARTED: Final = "process_start_time_seconds"
-_AT_LEVEL: Final = "tikv_engine_num_files_at_level"
-_NAMES: Final = "|".join(each.partition("{")[0] for each in (*_GAUGES.values(), _OLDEST, _STARTED, _AT_LEVEL))
-_LINE: Final = re.compile(
-    rf"\n((?:{_NAMES})(?:\{{[^}}\n]{{0,200}}\}})?) (-?\d{{1,20}}(?:\.\d+)?(?:e\+?\d\d?)?)(?=\n|$)"
-)
+_OLDEST: Final = ("tikv_engine_oldest_snapshot_duration", "kv")
+_STARTED: Final = ("process_start_time_seconds",)
+_AT_LEVEL: Final = ("tikv_engine_num_files_at_level",)
+_NAMES: Final = "|".join(series[0] for series in (*_GAUGES.values(), _OLDEST, _STARTED, _AT_LEVEL))
 _SNAPSHOT_FILE: Final = re.compile(r"(gen|rev)_(\d+)_\d+_\d+\.meta")
 _IMPORT_FILE: Final = re.compile(r"[0-9a-f-]{36}_(\d+)_(\d+)_(\d+)_[a-z]+_2\.sst")  # older names may stay for a week
 
@@ -144,7 +142,7 @@ class StoreHoldings:
         if (page := await fetch_page(client, f"{store.url}/metrics", _PAGE_S, may_compress=False)) is None:
             empty.unseen.update(dict.fromkeys(HOLDINGS, "the store did not answer"))
             return empty
-        reading = gauges_in(page.decode(errors="replace"), empty, len(store.epochs) + store.preloaded, store.version)
+        reading = gauges_in(page, empty, len(store.epochs) + store.preloaded, store.version)
         pid = await self._pid_of(store.node)
         for holding, folder in ((leaks.SNAPSHOT_FILES, "snap"), (leaks.IMPORT_FILES, "import")):
             try:
@@ -171,18 +169,19 @@ class StoreHoldings:
                     yield file.name
 
 
-def gauges_in(page: str, empty: Reading, listed_replicas: int, version: str = "") -> Reading:
+def gauges_in(page: bytes, empty: Reading, listed_replicas: int, version: str = "") -> Reading:
     """Return a reading with the gauges of a page of metrics. PD lists ``listed_replicas`` on its store."""
-    values = {series: round(float(value)) for series, value in _LINE.findall("\n" + page)}
+    samples = list(samples_in(page, _NAMES))
+    values = {(sample.name, *sample.labels.values()): round(sample.value) for sample in samples}
     held = {holding: values[series] for holding, series in _GAUGES.items() if series in values}
     unseen = {
-        holding: leaks.NO_GAUGE if lacks(version, series) else "the store lacks the gauge"
+        holding: leaks.NO_GAUGE if lacks(version, series[0]) else "the store lacks the gauge"
         for holding, series in _GAUGES.items()
         if holding not in held
     }
     if leaks.REPLICAS in held:
         held[leaks.REPLICAS] = max(held[leaks.REPLICAS] - listed_replicas, 0)
-    level_0 = [files for series, files in values.items() if 'db="kv"' in series and 'level="0"' in series]
+    level_0 = [sample.value for sample in samples if sample.labels.items() >= {("db", "kv"), ("level", "0")}]
     process, oldest_s = values.get(_STARTED, 0), values.get(_OLDEST, 0)
     if held.get(leaks.RANGES) and (max(level_0, default=0) >= _BUSY_LEVEL_0 or oldest_s >= _OLD_SNAPSHOT_S):
         del held[leaks.RANGES]

@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import math
 import re
 import ssl
+from collections.abc import Iterator
 from typing import Final
 
 import httpx
+from prometheus_client.parser import text_string_to_metric_families
+from prometheus_client.samples import Sample
 
 from quorumquake.harness.core import reach
 
 PAGE_BYTES: Final = 64 * 2**20  # a page has 2 MB
 
-_LINE: Final = re.compile(
-    rb"\n(process_start_time_seconds|tikv_(?:"
-    rb"engine_event_total|engine_estimate_num_keys|snapshot_size_(?:bucket|count)|raftstore_admin_cmd_total"
-    rb"|raftstore_raft_sent_message_total|raftstore_apply_value_size_(?:bucket|count)|scheduler_stage_total"
-    rb"|pd_request_duration_seconds_count|storage_mvcc_gc_delete_versions_sum|snapshot_type_count"
-    rb"))(?:\{([^}\n]{0,500})\})? (\d{1,20}(?:\.\d{1,20})?(?:e\+?\d\d?)?)(?=\s|$)"
+_NAMES: Final = (
+    "process_start_time_seconds|tikv_(?:"
+    "engine_event_total|engine_estimate_num_keys|snapshot_size_(?:bucket|count)|raftstore_admin_cmd_total"
+    "|raftstore_raft_sent_message_total|raftstore_apply_value_size_(?:bucket|count)|scheduler_stage_total"
+    "|pd_request_duration_seconds_count|storage_mvcc_gc_delete_versions_sum|snapshot_type_count)"
 )
 _UNCOMPRESSED: Final = {"Accept-Encoding": "identity"}  # gzip would take CPU time from a store under load
 _OWN_KEYS: Final = 1  # in the column family of long values: the identity of the store
@@ -39,14 +43,21 @@ async def fetch_page(client: httpx.AsyncClient, url: str, limit_s: float, *, may
     return bytes(content)
 
 
+def samples_in(page: bytes, names: str) -> Iterator[Sample]:
+    """Yield the finite samples whose names match a pattern, and skip damaged lines. To parse all lines is too slow."""
+    for line in re.findall(rf"\n((?:{names})[{{ ].{{1,600}})(?=\n|$)".encode(), b"\n" + page):
+        with contextlib.suppress(ValueError, IndexError, OverflowError):
+            for family in text_string_to_metric_families(line.decode(errors="replace")):
+                yield from (sample for sample in family.samples if math.isfinite(sample.value))
+
+
 class MetricsPage:
     """A page in the text format of Prometheus. Of its 27,000 lines, it keeps the few that the table needs."""
 
     def __init__(self, content: bytes) -> None:
-        self._series: dict[str, list[tuple[set[str], float]]] = {}
-        for name, labels, value in _LINE.findall(b"\n" + content):
-            found = set(labels.decode(errors="replace").split(","))
-            self._series.setdefault(name.decode(), []).append((found, float(value)))
+        self._series: dict[str, list[Sample]] = {}
+        for sample in samples_in(content, _NAMES):
+            self._series.setdefault(sample.name, []).append(sample)
 
     @property
     def started(self) -> int:
@@ -102,8 +113,8 @@ class MetricsPage:
 
     def _sum(self, name: str, **labels: str) -> int | None:
         """Add the series that have these labels; None if there is none."""
-        wanted = {f'{label}="{value}"' for label, value in labels.items()}
-        return reach.sum_known(round(value) for found, value in self._series.get(name, ()) if wanted <= found)
+        samples = self._series.get(name, ())
+        return reach.sum_known(round(sample.value) for sample in samples if labels.items() <= sample.labels.items())
 
     def _late(self, name: str, **labels: str) -> int | None:
         """Sum a metric that appears only with its first event.
