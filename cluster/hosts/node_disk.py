@@ -14,6 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+import psutil
+
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.held_output import HeldOutput
@@ -229,6 +231,6 @@ async def _keeps_waiting(write: subprocess.Popen[bytes]) -> bool:
 
 
 def _sleeps(pid: int) -> bool:
-    with contextlib.suppress(OSError):
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "D"
+    with contextlib.suppress(psutil.Error):
+        return psutil.Process(pid).status() == psutil.STATUS_DISK_SLEEP
     return False

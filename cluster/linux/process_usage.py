@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 from pathlib import Path
 from typing import Final
 
-_STATUS: Final = re.compile(r"^(VmRSS|Threads):\s+(\d+)", re.MULTILINE)
+import psutil
+
 _BLOCK: Final = 512  # bytes
 
 
@@ -20,10 +20,12 @@ def seen_by(pid: int, path: str) -> Path:
 def usage_of(pid: int, folder: str = "") -> dict[str, int]:
     """Return the fields of ``Usage`` that can be read. ``disk`` is the space of the process's ``folder``, if given."""
     found: dict[str, int] = {}
-    with contextlib.suppress(OSError, KeyError):  # the process may end at any time
-        status = dict(_STATUS.findall(Path(f"/proc/{pid}/status").read_text(errors="replace")))
-        found |= {"memory": 1024 * int(status["VmRSS"]), "threads": int(status["Threads"])}
-        found["files"] = sum(1 for _ in Path(f"/proc/{pid}/fd").iterdir())
+    with contextlib.suppress(OSError, psutil.Error):  # the process may end at any time
+        process = psutil.Process(pid)
+        if not (memory := process.memory_info().rss):  # it is ending
+            return {}
+        found |= {"memory": memory, "threads": process.num_threads()}
+        found["files"] = process.num_fds()
         if folder:
             found["disk"] = _space_of(seen_by(pid, folder))
     return found

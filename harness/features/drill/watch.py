@@ -6,7 +6,6 @@ import platform
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
-from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.api.drill import Lookout, SeenRegion, SeenStores
@@ -55,7 +54,7 @@ class Watch:
             self._repeat(self._look_at_regions, _REGIONS_NS),
             self._repeat(self._look_at_pd, _SERVERS_NS),
             self._repeat(self._look_at_stores, _SERVERS_NS),
-            *([self._measure_strain()] if is_real else []),
+            *([self._measure_strain()] if is_real and platform.system() == "Linux" else []),
         ]
 
     def regions_led(self) -> Counter[str]:
@@ -128,13 +127,12 @@ class Watch:
 
     async def _measure_strain(self) -> None:
         before = _read_times()
-        while before is not None:
+        while True:
             await self._clock.sleep_until(self._clock.now() + _STRAIN_NS)
             now = _read_times()
-            if now is not None:
-                idle, total, own, passed = (new - old for new, old in zip(now, before, strict=True))
-                if total > 0:
-                    self._record(Strain(self._clock.now(), round(idle / total, 3), round(own / passed, 3)))
+            idle, total, own, passed = (new - old for new, old in zip(now, before, strict=True))
+            if total > 0:
+                self._record(Strain(self._clock.now(), round(idle / total, 3), round(own / passed, 3)))
             before = now
 
 
@@ -148,11 +146,10 @@ def _describe_machine() -> str:
     return f"{count(usable_cores(), 'core')}{memory}, {platform.system()} on {platform.machine()}"
 
 
-def _read_times() -> tuple[int, int, float, float] | None:
-    """Return the idle and all ticks of the machine, this process's CPU time, and the time; None unless on Linux."""
-    try:
-        with Path("/proc/stat").open("rb") as file:
-            ticks = [int(word) for word in file.readline().split()[1:9]]
-        return ticks[3] + ticks[4], sum(ticks), time.process_time(), time.monotonic()  # a wait for the disk is idle
-    except (OSError, ValueError, IndexError):
-        return None
+def _read_times() -> tuple[float, float, float, float]:
+    """Return the idle and all CPU time of a Linux machine, this process's CPU time, and the time."""
+    import psutil  # noqa: PLC0415 (slow, and `check` imports this module)
+
+    times = psutil.cpu_times()._asdict()
+    total = sum(times.values()) - times["guest"] - times["guest_nice"]  # "user" and "nice" include these
+    return times["idle"] + times["iowait"], total, time.process_time(), time.monotonic()  # a wait for the disk is idle
