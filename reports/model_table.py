@@ -21,6 +21,7 @@ from quorumquake.checkers.models import (
 from quorumquake.checkers.register.checker import MODELS
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, Validity
+from quorumquake.reports.text_table import table_lines
 
 ORDERS: Final = ("any order", "by session", "in real time")  # the columns of ``checkers.models.TABLE``
 # What PostgreSQL and TiDB call the levels. The repeatable read of others is another one.
@@ -108,8 +109,7 @@ def as_text(models: Mapping[str, Validity]) -> list[str]:
     """Return the verdicts on consistency models as the aligned lines of a table; none if no model was decided."""
     rows = [[level, *(cell.state for cell in cells), SQL.get(level, "")] for level, cells in transaction_rows(models)]
     lines = [["model", *ORDERS, "in SQL"], *rows] if rows else [list(cell) for cell in register_cells(models)]
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    return ["  ".join(map(str.ljust, line, widths)).rstrip() for line in lines]
+    return table_lines(lines)
 
 
 def sql_levels(models: Mapping[str, Validity]) -> dict[str, Validity]:

@@ -10,6 +10,7 @@ import msgspec
 from quorumquake.checkers.run.upgrade_steps import UPGRADE, Load, UpgradeStep, steps_around
 from quorumquake.harness.core.text import count, duration, listed, printable
 from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.reports.text_table import table_lines
 
 _HEADS: Final = (
     "node",
@@ -51,9 +52,7 @@ def upgrade_lines(results: Results) -> list[str]:
     steps = steps_in(results)
     if not steps:
         return []
-    rows = [*_COLUMNS, *map(_columns, steps)]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    table = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    table = table_lines([*_COLUMNS, *map(_columns, steps)])
     return [_words(steps), *table, *_errors(steps)]
 
 

@@ -20,6 +20,7 @@ from quorumquake.reports.bug_report.trackers import TIKV_HEADINGS, Headings, Top
 from quorumquake.reports.real_shrink import failure_rate_words, variant_words
 from quorumquake.reports.rules import message_lines, rule_heading
 from quorumquake.reports.story.model import Step, Story, VersionTable
+from quorumquake.reports.text_table import table_lines
 
 ISSUE_BYTES: Final = 65_536  # GitHub counts characters, of which there are no more
 _SMALL: Final = 2_000  # bytes of a block
@@ -187,10 +188,7 @@ def _version_lines(table: VersionTable) -> list[str]:
 def _aligned(rows: Iterable[Sequence[str]], heading: Sequence[str] = ()) -> list[str]:
     """Return the lines of a table; none if it has no rows."""
     table = list(rows)
-    if table and heading:
-        table.insert(0, heading)
-    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in table]
+    return table_lines([heading, *table] if table and heading else table)
 
 
 def _wrapped(sentences: Iterable[str]) -> list[str]:

@@ -8,9 +8,10 @@ from typing import Final
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.reports.first_screen import COLUMNS, fit
 from quorumquake.reports.text_page import MARGIN, Page
+from quorumquake.reports.text_table import table_lines
 
 WIDTH: Final = COLUMNS
-_GAP: Final = 3
+_GAPS: Final = (3, 2, 1)
 
 
 def aligned(rows: Sequence[Sequence[str]], left: Sequence[int] = (0,)) -> list[str]:
@@ -18,12 +19,9 @@ def aligned(rows: Sequence[Sequence[str]], left: Sequence[int] = (0,)) -> list[s
 
     The gaps shrink before the table gets wider than a screen. No cell is ever cut.
     """
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    gap = " " * max(min((WIDTH - sum(widths)) // (len(widths) - 1), _GAP), 1)
-    return [
-        gap.join(f"{cell:{'<' if at in left else '>'}{widths[at]}}" for at, cell in enumerate(row)).rstrip()
-        for row in rows
-    ]
+    right = set(range(len(rows[0]))).difference(left)
+    tables = [table_lines(rows, right=right, gap=gap) for gap in _GAPS]
+    return next((lines for lines in tables if max(map(len, lines)) <= WIDTH), tables[-1])
 
 
 def add_headline(page: Page, headline: str, code: ExitCode) -> None:
