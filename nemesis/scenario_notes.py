@@ -59,9 +59,14 @@ def scenario_notes(
     return notes
 
 
+def has_random_start(fault: PlannedFault) -> bool:
+    """Whether the fault starts between two milliseconds. No person writes such a time."""
+    return fault.start % MILLISECOND != 0
+
+
 def has_drawn_time(fault: PlannedFault, topology: Topology, limit_ns: float) -> bool:
     """Whether the fault starts when a drawn one does: at a random nanosecond, or at a fixed time of its kind."""
-    if fault.start % MILLISECOND:
+    if has_random_start(fault):
         return True
     times = fixed_times_of(FAULTS[fault.kind], topology, int(limit_ns))
     return any(fault.start in (start, start // 2) for start, _ in times)  # a short run moves the first one forward
