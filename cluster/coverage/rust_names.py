@@ -1,6 +1,7 @@
 """Short names for the symbols of Rust functions: ``Delegate::sink_data``, without modules, generics and closures.
 
 ``-C instrument-coverage`` chooses this mangling: https://doc.rust-lang.org/rustc/symbol-mangling/v0.html.
+This is our own code, because the two demanglers that we found for Python date from 2020 and 2021.
 """
 
 from __future__ import annotations

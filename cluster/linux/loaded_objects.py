@@ -1,4 +1,7 @@
-"""Reads the program and the shared libraries in the memory of a process on x86-64, without stopping it."""
+"""Reads the program and the shared libraries in the memory of a process on x86-64, without stopping it.
+
+This is our own code, because pyelftools reads by offsets in a file, which do not hold in memory.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Processes of this machine: whether one has ended or is frozen, and which capabilities we have."""
+"""Processes of this machine: whether one has ended or is frozen, and which capabilities we have.
+
+This is our own code, because psutil reports no cgroups, capabilities or pending signals.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,8 @@
 A ``ProcessPoolExecutor`` can wait for ever if a process dies after tasks were cancelled, or if a signal interrupts its
 shutdown. Here each task has a thread of this program, which starts a process or takes an idle one, and waits for its
 answer. A signal breaks nothing off: it sets an event, and the threads look at it ten times a second.
+
+This is our own code, because pebble and loky leave a run going, with its faults, if this program is killed.
 """
 
 from __future__ import annotations

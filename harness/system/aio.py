@@ -1,4 +1,7 @@
-"""What asyncio lacks: tasks that finish despite a failure or a cancellation, polling, and messages between loops."""
+"""What asyncio lacks: tasks that finish despite a failure or a cancellation, polling, and messages between loops.
+
+``until`` and ``retry`` are our own code, because they must also run on the virtual clock.
+"""
 
 from __future__ import annotations
 

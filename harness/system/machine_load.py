@@ -2,6 +2,8 @@
 
 Foreign load is the user time of the run's cores, less that of the run's own processes. The kernel's time counts for no
 one, because it does not say for whom it works.
+
+This is our own code, because psutil reports neither the cgroup of a process nor the pressure on memory.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """How much more memory this process can get: from the machine, in its cgroup, and in its address space.
 
 Caches of files count as free, because the kernel drops them first. So does swap: it is slow, but nothing is killed.
+
+This is our own code, because psutil knows no cgroups, and its import would slow each `check`.
 """
 
 from __future__ import annotations

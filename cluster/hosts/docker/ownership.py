@@ -1,4 +1,7 @@
-"""Which process owns a cluster or a temporary folder, so that the leftovers of a dead process can be removed."""
+"""Which process owns a cluster or a temporary folder, so that the leftovers of a dead process can be removed.
+
+It reads a start time from ``/proc`` itself, because psutil's changes when someone sets the clock.
+"""
 
 from __future__ import annotations
 

@@ -6,6 +6,7 @@ milliseconds. What its clocks show is not computed from the patch: the process i
 calls that give the true time.
 
 The patch is the only record of a skew. So another harness can find and undo it, and a new process has true time.
+This is our own code, because libfaketime must be loaded at the start, and Go's programs bypass it.
 """
 
 from __future__ import annotations

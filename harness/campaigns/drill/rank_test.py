@@ -2,6 +2,7 @@
 
 The test is inverted into an interval for the shift from A to B, as by Hodges and Lehmann. Each difference takes the
 bounds that speak least for a claim, so neither an inexact nor a censored figure can cause one.
+This is our own code, because SciPy's test gives no interval for censored figures.
 """
 
 from __future__ import annotations
