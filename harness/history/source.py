@@ -94,7 +94,7 @@ class Source:
             return Source(os.dup(file.fileno()), name, [])
 
     def fileno(self) -> int:
-        """Return the file descriptor, for a process that reads the file."""
+        """Return the file descriptor."""
         return self._fd
 
     def read(self, start: int, end: int) -> bytes:

@@ -31,7 +31,7 @@ class Edn:
 
     def records(self, source: Source, start: int = 0) -> Iterator[RecordBlock]:
         """Yield the EDN records from the byte ``start`` on, in blocks. An incomplete last one becomes a warning."""
-        first, closing = first_span(source)
+        first, closing = _first_span(source)
         at = start or first
         size = _BLOCK
         while True:
@@ -53,7 +53,7 @@ class Edn:
                 size = LINE_LIMIT + 1
 
 
-def first_span(source: Source) -> tuple[int, bytes]:
+def _first_span(source: Source) -> tuple[int, bytes]:
     """Return the byte at which the records begin, and the bracket that closes their list; empty without a list."""
     text = source.read(0, _BLOCK)
     begin = skip(text)
