@@ -84,7 +84,7 @@ def verify_archives(paths: Iterable[Path]) -> list[dict[str, Any]]:
                     config = content.read(_BLOCK)
             if config is None or len(config) == _BLOCK:
                 raise tarfile.TarError("its configuration is missing or too long")
-        settings.append(parse_toml(config.decode("utf-8-sig", "replace"), f"the configuration in {path}"))
+        settings.append(parse_toml(config, f"the configuration in {path}"))
     return settings
 
 

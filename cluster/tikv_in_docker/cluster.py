@@ -220,7 +220,7 @@ class DockerCluster(TikvCluster):
             return self.setup.why_no_drift()
         store = next(host for host in self.hosts.values() if host.role == "tikv")
         try:
-            return why_no_drift(parse_toml(store.read_file(CONFIG).decode("utf-8-sig", "replace"), CONFIG))
+            return why_no_drift(parse_toml(store.read_file(CONFIG), CONFIG))
         except QuorumquakeError as error:
             return f"the lease of the stores is not known: {error}"
 

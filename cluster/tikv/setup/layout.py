@@ -164,7 +164,7 @@ def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
     below = getattr(options.topology, role) if options.topology else {}
     if options.topology and not name:
         return dict(below)
-    return laid_over(below, parse_toml(_plain_config(options, role).decode("utf-8-sig", "replace"), name))
+    return laid_over(below, parse_toml(_plain_config(options, role), name))
 
 
 def replicas_of(options: DockerOptions) -> int:

@@ -131,7 +131,7 @@ class StoreSetup:
 
     def settings_in_file(self, role: str) -> Table:
         """Return the settings in the file that a server gets."""
-        return parse_toml(self.config(role).decode("utf-8-sig", "replace"), "the configuration")
+        return parse_toml(self.config(role), "the configuration")
 
     def serves_only_raw_keys(self) -> bool:
         """Return whether the stores refuse transactions."""
