@@ -10,6 +10,7 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
 from quorumquake.harness.campaigns.rounds.corpus import Corpus
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
+from quorumquake.harness.campaigns.simulated.tally import SimulatedTally
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import UsageError
@@ -100,6 +101,17 @@ def test_a_former_rule_marks_a_missing_prewrite(read, former_rule):
 def test_the_result_in_a_tally_takes_the_steps_of_its_own_file(read):
     content = stored("da7d94c7/lockstep/tally.json") | {"result": stored("61a251f0/fuzz-crash/fuzz.json"), "forms": []}
     assert read(TALLY_FILE, content, FuzzTally).result == read(FUZZ_FILE, content["result"], FuzzResult)
+
+
+def test_the_command_of_a_simulated_finding_loses_its_credentials(read):
+    content = stored("36b23853/simulated-tally.json")
+    (finding,) = content["summary"]["findings"]
+    command = finding["command"]
+    finding["command"] += f" --workload-opt password={SECRET}"
+    tally = read(TALLY_FILE, content, SimulatedTally)
+    assert tally.summary.findings[0].command.startswith(command)
+    assert SECRET not in tally.summary.findings[0].command
+    assert tally.given == content["given"]
 
 
 def test_rounds_get_their_sorts_and_the_tally_counts_them(read):
