@@ -73,7 +73,7 @@ class Check:
             client=self.spec.client,
             client_anomalies=self.spec.client_anomalies,
             known=self.features.settings.explained,
-            unverified_faults_excuse=self._faults.asked is not None,
+            unverified_faults_excuse=self._faults.named is not None,
         )
 
     def about(self, *, interrupted: bool = False) -> Results:
@@ -89,12 +89,12 @@ class Check:
         """Return the checker that verifies that the run had enough operations, and the requested faults and modes."""
         spec = self.spec
         settings = self.features.settings
-        for name in self._faults.injected:
+        for name in self._faults.nemesis:
             if name not in NEMESES:
                 raise unknown_name("nemesis", name, NEMESES)
-        faults = {name: NEMESES[name].kinds for name in self._faults.injected}
+        faults = {name: NEMESES[name].kinds for name in self._faults.nemesis}
         if spec.operations is not None:  # the author of the scenario decides how many operations are enough
-            return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes, named=self._faults.asked)
+            return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes, named=self._faults.named)
         return Coverage(
             **minimums,
             faults=faults,
@@ -103,7 +103,7 @@ class Check:
             overlap=system_of(spec).overlapping if spec.needs_overlap else "",
             counts_modes=settings.counts_modes,
             optional=self._faults.added,
-            named=self._faults.asked,
+            named=self._faults.named,
         )
 
     def history(

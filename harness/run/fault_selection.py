@@ -82,7 +82,7 @@ def _is_disruptive(name: str) -> bool:
 def keeping_disks(options: RunOptions, choice: FaultChoice) -> RunOptions:
     """Return the options with ``--disks`` if the user took away the nemesis that gave disks to other faults too."""
     giving = tuple(name for name in choice.removed if needs_disks(name))
-    are_used = any(kind.disk for name in choice.injected for kind in nemesis_row(name).kinds)
+    are_used = any(kind.disk for name in choice.nemesis for kind in nemesis_row(name).kinds)
     if options.docker is None or not giving or not are_used:
         return options
     if why_unavailable(giving[0], *offer_of(options, prepared_for=giving)):
@@ -99,42 +99,42 @@ def fit_faults(
         UsageError: an option needs a nemesis that the run lacks.
         EnvironmentFailure: the cluster supports no fault of one of the nemeses.
     """
-    if options.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in choice.injected:
+    if options.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in choice.nemesis:
         raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
     capabilities = cluster.capabilities()
     if options.record_messages:
         require_relay(capabilities.get(RELAY_RAFT))
     _refuse_conflicts(options, choice)
     # With ``all``, the selection says what the cluster lacks, although the run does not have all that it supports.
-    selection = select([*choice.injected, ALL] if choice.removed else choice.injected, capabilities, cluster.nodes)
+    selection = select([*choice.nemesis, ALL] if choice.removed else choice.nemesis, capabilities, cluster.nodes)
     unwanted = {kind for name in choice.removed for kind in NEMESES[name].kinds}
     skipped = {what: reason for what, reason in selection.skipped.items() if what.split()[0] not in unwanted}
     for name in choice.wanted_additions:
-        if name not in (*choice.injected, *choice.left_out):
+        if name not in (*choice.nemesis, *choice.left_out):
             skipped[name] = why_unavailable(name, capabilities, cluster.nodes, _replicas(options))
     choice = _within_time_limit(choice, options, settings)
     kinds = selection.kinds
     if choice.left_out or choice.removed:
-        kinds = tuple(kind for kind in kinds if names_of([kind])[0] in choice.injected)
+        kinds = tuple(kind for kind in kinds if names_of([kind])[0] in choice.nemesis)
     return choice, msgspec.structs.replace(selection, kinds=kinds, skipped=skipped)
 
 
 def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Settings) -> FaultChoice:
     """Leave out the expendable nemeses for which the run has no time. A stored run or a scenario keeps its choice."""
-    if not choice.expendable or choice.left_out or options.faults is not None:
+    if not choice.unnamed or choice.left_out or options.faults is not None:
         return choice
-    others = [name for name in choice.injected if name != OUTAGE]
-    taken_s = needed_limit_s(options, [OUTAGE]) if OUTAGE in choice.injected else 0
+    others = [name for name in choice.nemesis if name != OUTAGE]
+    taken_s = needed_limit_s(options, [OUTAGE]) if OUTAGE in choice.nemesis else 0
     left_out = choose_left_out(
         [name for name in others if name not in choice.added or _is_disruptive(name)],
-        [name for name in choice.expendable if not (choice.has_opening and name in ALWAYS_KEPT)],
+        [name for name in choice.unnamed if not (choice.has_opening and name in ALWAYS_KEPT)],
         Streams(options.seed)("left out"),
         limit_ns=options.time_limit_ns - round(taken_s * SECOND),
         election_ns=QUICK_ELECTION_NS if settings.has_quick_elections else ELECTION_NS,
         preferred=names_of(opening_of(choice)),
     )
-    kept = tuple(name for name in choice.injected if name not in left_out)
-    return choice._replace(injected=kept, left_out=left_out, expendable=choice.expendable if left_out else ())
+    kept = tuple(name for name in choice.nemesis if name not in left_out)
+    return choice._replace(nemesis=kept, left_out=left_out, unnamed=choice.unnamed if left_out else ())
 
 
 def opening_of(choice: FaultChoice) -> tuple[str, ...]:
@@ -144,11 +144,11 @@ def opening_of(choice: FaultChoice) -> tuple[str, ...]:
 
 def default_limit_s(options: RunOptions, choice: FaultChoice) -> float:
     """Return the time limit if the user gives none: room for an outage, or for the opening and the named nemeses."""
-    if cycle := needed_limit_s(options, choice.injected):
+    if cycle := needed_limit_s(options, choice.nemesis):
         return cycle
     if not choice.has_opening:
         return options.time_limit_s
-    wanted = {*names_of(OPENING), *(choice.asked or ())}.intersection(choice.injected)
+    wanted = {*names_of(OPENING), *(choice.named or ())}.intersection(choice.nemesis)
     return max(options.time_limit_s, roomy_limit_ns(wanted) / SECOND)
 
 
@@ -170,8 +170,8 @@ def require_relay(relay: Capability | None) -> None:
 def _refuse_conflicts(options: RunOptions, choice: FaultChoice) -> None:
     """Raise a UsageError if the run has a nemesis or an option that the row of one of its nemeses rules out."""
     given = {"--record-messages": options.record_messages, "--upgrade-to": len(options.releases) > 1}
-    for name in choice.injected:
+    for name in choice.nemesis:
         for other, reason in nemesis_row(name).rules_out.items():
-            if other in choice.injected or given.get(other):
+            if other in choice.nemesis or given.get(other):
                 remedy = f"add {MINUS}{other} to --nemesis" if other in choice.added else "omit one of them"
                 raise UsageError(f"{name} does not work with {other}, {reason}: {remedy}")

@@ -129,7 +129,7 @@ def plan_run(spec: RunSpec) -> Plan:
 
     is_drawn = spec.faults is None and spec.operations is None  # the author of a scenario decides what it shows
     needs_overlap = is_drawn and spec.concurrency > 1 and traits.has_transactions
-    stored = dataclasses.replace(spec, needs_overlap=needs_overlap, **faults.spec_fields())
+    stored = dataclasses.replace(spec, needs_overlap=needs_overlap, **faults._asdict())
     trace_seed = system.start_traces(spec, workload, run_id)
     return Plan(stored, run_id, cluster, workload, selection, schedule, trace_seed, driver, notes=notes)
 
@@ -137,8 +137,8 @@ def plan_run(spec: RunSpec) -> Plan:
 def _chosen_faults(spec: RunSpec) -> FaultChoice:
     """Return the nemeses that a spec brings to a new run. They come from ``spec_of``, a program or a stored run."""
     choice = FaultChoice.of(spec)
-    if choice.asked is None and not spec.simulated:  # it repeats a run of an older version
-        return choice._replace(asked=spec.asked_nemeses())
+    if choice.named is None and not spec.simulated:  # it repeats a run of an older version
+        return choice._replace(named=spec.asked_nemeses())
     return choice
 
 
@@ -264,7 +264,7 @@ def spec_of(
     if asked.has_auto_rate:
         load = choose_load(options, keeps_concurrency="concurrency" in asked.given)
     return RunSpec(
-        **vars(options) | faults.spec_fields() | load._asdict() | length,
+        **vars(options) | faults._asdict() | load._asdict() | length,
         extends=asked.may_extend,
         accepted=asked.accepted,
         client_reason=asked.client_reason,

@@ -34,7 +34,7 @@ def planned(nemesis=None, **options):
 def required(spec):
     """Return the nemeses without whose faults the run would be unknown."""
     choice = FaultChoice.of(spec)
-    proofs = FaultProofs([], {name: NEMESES[name].kinds for name in choice.injected}, choice.added, choice.asked)
+    proofs = FaultProofs([], {name: NEMESES[name].kinds for name in choice.nemesis}, choice.added, choice.named)
     return {reason.split()[4] for reason in proofs.missing()}
 
 
