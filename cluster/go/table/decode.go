@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"github.com/pingcap/tipb/go-tipb"
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
@@ -27,63 +28,30 @@ type refusal string
 
 func (r refusal) Error() string { return "the store refused the query: " + string(r) }
 
-// fields has the values of a message by their field numbers. A number is kept as its varint.
-type fields map[protowire.Number][][]byte
-
-func fieldsOf(data []byte) (fields, error) {
-	found := fields{}
-	for len(data) > 0 {
-		number, kind, size := protowire.ConsumeField(data)
-		if size < 0 {
-			return nil, errors.New("it is no message of protobuf")
-		}
-		_, _, tag := protowire.ConsumeTag(data)
-		value := data[tag:size]
-		if kind == protowire.BytesType {
-			value, _ = protowire.ConsumeBytes(value)
-		}
-		found[number], data = append(found[number], value), data[size:]
-	}
-	return found, nil
-}
-
-func (f fields) last(number protowire.Number) []byte {
-	if len(f[number]) == 0 {
-		return nil
-	}
-	return f[number][len(f[number])-1]
-}
-
 // decodeAnswer returns the rows of a SelectResponse, and the entries of the index that a lookup has left to TiDB.
 func decodeAnswer(data []byte, types []columnType) (rows, entries [][]int64, err error) {
-	answer, err := fieldsOf(data)
-	if err != nil {
+	var answer tipb.SelectResponse
+	if answer.Unmarshal(data) != nil {
+		return nil, nil, errors.New("it is no message of protobuf")
+	}
+	if answer.Error != nil {
+		return nil, nil, refusal(answer.Error.Msg)
+	}
+	if rows, err = decodeChunks(answer.Chunks, answer.EncodeType, types); err != nil {
 		return nil, nil, err
 	}
-	if len(answer[1]) > 0 {
-		failure, _ := fieldsOf(answer.last(1))
-		return nil, nil, refusal(failure.last(2))
+	if count := len(answer.IntermediateOutputs); count > 0 {
+		output := answer.IntermediateOutputs[count-1]
+		entries, err = decodeChunks(output.Chunks, output.EncodeType, entryTypes)
 	}
-	if rows, err = decodeChunks(answer[3], answer.last(9), types); err != nil {
-		return nil, nil, err
-	}
-	output, err := fieldsOf(answer.last(11))
-	if err != nil {
-		return nil, nil, err
-	}
-	entries, err = decodeChunks(output[2], output.last(1), entryTypes)
 	return rows, entries, err
 }
 
-// decodeChunks decodes messages `Chunk`. As TiDB does, it follows the EncodeType of the answer, not of the request.
-func decodeChunks(chunks [][]byte, encodeType []byte, types []columnType) (rows [][]int64, _ error) {
-	for _, each := range chunks {
-		chunk, err := fieldsOf(each)
-		if err != nil {
-			return nil, err
-		}
-		for in := (&input{rest: chunk.last(3)}); len(in.rest) > 0; {
-			if string(encodeType) == "\x01" {
+// decodeChunks follows the EncodeType of the answer, not of the request, as TiDB does.
+func decodeChunks(chunks []tipb.Chunk, encoding tipb.EncodeType, types []columnType) (rows [][]int64, _ error) {
+	for _, chunk := range chunks {
+		for in := (&input{rest: chunk.RowsData}); len(in.rest) > 0; {
+			if encoding == tipb.EncodeType_TypeChunk {
 				rows = append(rows, in.columns(types)...)
 			} else {
 				rows = append(rows, in.datums(types))

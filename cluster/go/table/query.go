@@ -1,13 +1,12 @@
 // Package table reads the table of the workload `table` through the coprocessor, as TiDB does.
 //
-// It sends only requests that TiDB can send; docs/reference/table.md cites the source for each. The module tipb is
-// large and has no releases, so this package encodes its few messages by their field numbers.
+// It sends only requests that TiDB can send; docs/reference/table.md cites the source for each.
 package table
 
 import (
 	"encoding/binary"
 
-	"google.golang.org/protobuf/encoding/protowire"
+	"github.com/pingcap/tipb/go-tipb"
 
 	"quorumquake.invalid/client-go/rpc"
 )
@@ -31,7 +30,7 @@ type Query struct {
 }
 
 // columnType is a type of MySQL.
-type columnType uint64
+type columnType int32
 
 const (
 	bigint  columnType = 8
@@ -77,107 +76,92 @@ func (q *Query) keyRanges() (all keyRanges) {
 	return all
 }
 
-// message is an encoded message of tipb. Each method appends a field.
-type message []byte
-
-func (m message) number(field protowire.Number, value uint64) message {
-	return protowire.AppendVarint(protowire.AppendTag(m, field, protowire.VarintType), value)
-}
-
-func (m message) flag(field protowire.Number, value bool) message {
-	return m.number(field, protowire.EncodeBool(value))
-}
-
-func (m message) part(field protowire.Number, value []byte) message {
-	return protowire.AppendBytes(protowire.AppendTag(m, field, protowire.BytesType), value)
-}
-
-// offsets appends a repeated field with the numbers from 0 to count-1.
-func (m message) offsets(field protowire.Number, count int) message {
-	for offset := range count {
-		m = m.number(field, uint64(offset))
-	}
-	return m
-}
-
-// plan returns the DAGRequest of the query.
-func (q *Query) plan() []byte {
-	var dag message
-	executors := q.executors()
-	for _, each := range executors {
-		dag = dag.part(2, each)
-	}
-	dag = dag.offsets(5, len(outputs[q.Kind]))
-	if q.Chunks {
-		const typeChunk, littleEndian = 1, 0
-		dag = dag.number(8, typeChunk).part(14, message{}.number(1, littleEndian))
-	}
-	if q.Kind == "lookup" { // the channel for the entries whose rows the store does not lead
-		dag = dag.part(20, message{}.number(1, uint64(len(executors)-1)).offsets(2, len(entryTypes)))
-	}
-	return dag
-}
-
-// executors returns the messages `Executor`, each child before its parent.
-func (q *Query) executors() []message {
-	var all []message
-	switch q.Kind {
-	case "rows":
-		all = []message{q.tableScan(len(rowTypes))}
-	case "accounts":
-		all = []message{q.tableScan(accountColumn)}
-	case "sum":
-		all = []message{q.tableScan(balanceColumn), aggregation(1)}
-	case "index-sum":
-		all = []message{q.indexScan(), aggregation(0)}
-	default:
-		all = []message{q.indexScan()}
-	}
-	if q.Limit > 0 {
-		all = append(all, executor(5, 7, message{}.number(1, uint64(q.Limit))))
-	}
-	if q.Kind == "lookup" {
-		const parentIndex, accountOffset = 25, 1
-		all[len(all)-1] = all[len(all)-1].number(parentIndex, uint64(len(all)+1))
-		all = append(all, q.tableScan(len(rowTypes)), executor(20, 24, message{}.number(1, accountOffset)))
+// offsets returns the numbers from 0 to count-1.
+func offsets(count int) (all []uint32) {
+	for offset := range uint32(count) {
+		all = append(all, offset)
 	}
 	return all
 }
 
-// executor wraps a message that `Executor` has in this field, and whose ExecType is `kind`.
-func executor(kind uint64, field protowire.Number, body message) message {
-	return message{}.number(1, kind).part(field, body)
-}
-
-func (q *Query) tableScan(columns int) message {
-	scan := message{}.number(1, tableID)
-	for id := 1; id <= columns; id++ {
-		scan = scan.part(2, columnInfo(id))
+// plan returns the encoded DAGRequest of the query.
+func (q *Query) plan() []byte {
+	dag := tipb.DAGRequest{Executors: q.executors(), OutputOffsets: offsets(len(outputs[q.Kind]))}
+	if q.Chunks {
+		dag.EncodeType = tipb.EncodeType_TypeChunk
+		dag.ChunkMemoryLayout = &tipb.ChunkMemoryLayout{Endian: tipb.Endian_LittleEndian}
 	}
-	return executor(0, 2, scan.flag(3, q.Desc))
+	if q.Kind == "lookup" { // the channel for the entries whose rows the store does not lead
+		dag.IntermediateOutputChannels = []*tipb.IntermediateOutputChannel{
+			{ExecutorIdx: uint32(len(dag.Executors) - 1), OutputOffsets: offsets(len(entryTypes))},
+		}
+	}
+	data, _ := dag.Marshal() // no field of these messages can fail
+	return data
 }
 
-func (q *Query) indexScan() message {
-	scan := message{}.number(1, tableID).number(2, indexID)
-	scan = scan.part(3, columnInfo(balanceColumn)).part(3, columnInfo(accountColumn))
-	return executor(1, 3, scan.flag(4, q.Desc))
+// executors returns each child before its parent.
+func (q *Query) executors() []*tipb.Executor {
+	var all []*tipb.Executor
+	switch q.Kind {
+	case "rows":
+		all = append(all, q.tableScan(len(rowTypes)))
+	case "accounts":
+		all = append(all, q.tableScan(accountColumn))
+	case "sum":
+		all = append(all, q.tableScan(balanceColumn), aggregation(1))
+	case "index-sum":
+		all = append(all, q.indexScan(), aggregation(0))
+	default:
+		all = append(all, q.indexScan())
+	}
+	if q.Limit > 0 {
+		all = append(all, &tipb.Executor{Tp: tipb.ExecType_TypeLimit, Limit: &tipb.Limit{Limit: uint64(q.Limit)}})
+	}
+	if q.Kind == "lookup" {
+		const accountOffset = 1
+		parent := uint32(len(all) + 1)
+		all[len(all)-1].ParentIdx = &parent
+		lookup := &tipb.IndexLookUp{IndexHandleOffsets: []uint32{accountOffset}}
+		all = append(all, q.tableScan(len(rowTypes)), &tipb.Executor{Tp: tipb.ExecType_TypeIndexLookUp, IndexLookup: lookup})
+	}
+	return all
+}
+
+func (q *Query) tableScan(columns int) *tipb.Executor {
+	scan := &tipb.TableScan{TableId: tableID, Desc: q.Desc}
+	for id := 1; id <= columns; id++ {
+		scan.Columns = append(scan.Columns, columnInfo(id))
+	}
+	return &tipb.Executor{Tp: tipb.ExecType_TypeTableScan, TblScan: scan}
+}
+
+func (q *Query) indexScan() *tipb.Executor {
+	columns := []*tipb.ColumnInfo{columnInfo(balanceColumn), columnInfo(accountColumn)}
+	scan := &tipb.IndexScan{TableId: tableID, IndexId: indexID, Columns: columns, Desc: q.Desc}
+	return &tipb.Executor{Tp: tipb.ExecType_TypeIndexScan, IdxScan: scan}
 }
 
 const binaryCollation = 63
 
-func columnInfo(id int) message {
+func columnInfo(id int) *tipb.ColumnInfo {
 	const notNull = 1
-	info := message{}.number(1, uint64(id)).number(2, uint64(rowTypes[id-1])).number(3, binaryCollation)
-	return info.number(6, notNull).flag(21, id == accountColumn)
+	return &tipb.ColumnInfo{
+		ColumnId: int64(id), Tp: int32(rowTypes[id-1]), Collation: binaryCollation, Flag: notNull,
+		PkHandle: id == accountColumn,
+	}
 }
 
 // aggregation returns COUNT and SUM of the input column at an offset, without groups.
-func aggregation(offset int64) message {
-	const columnRef, count, sum, streamAgg = 201, 3001, 3002, 6
-	expression := func(kind uint64, result columnType) message {
-		return message{}.number(1, kind).part(5, message{}.number(1, uint64(result)).number(5, binaryCollation))
+func aggregation(offset int64) *tipb.Executor {
+	expression := func(kind tipb.ExprType, result columnType, arguments ...*tipb.Expr) *tipb.Expr {
+		fieldType := &tipb.FieldType{Tp: int32(result), Collate: binaryCollation}
+		return &tipb.Expr{Tp: kind, FieldType: fieldType, Children: arguments}
 	}
-	column := expression(columnRef, bigint).part(2, ordered(offset))
-	counted, added := expression(count, bigint).part(3, column), expression(sum, decimal).part(3, column)
-	return executor(streamAgg, 5, message{}.part(2, counted).part(2, added))
+	column := expression(tipb.ExprType_ColumnRef, bigint)
+	column.Val = ordered(offset)
+	functions := []*tipb.Expr{
+		expression(tipb.ExprType_Count, bigint, column), expression(tipb.ExprType_Sum, decimal, column),
+	}
+	return &tipb.Executor{Tp: tipb.ExecType_TypeStreamAgg, Aggregation: &tipb.Aggregation{AggFunc: functions}}
 }

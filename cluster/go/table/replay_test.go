@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/coprocessor"
+	"github.com/pingcap/tipb/go-tipb"
 
 	"quorumquake.invalid/client-go/protocol"
 	"quorumquake.invalid/client-go/tikvtest"
@@ -98,12 +99,12 @@ func movesOnlyWithin(old, new []byte) bool {
 // inRows changes the first chunk of datums in an answer to this kind of query, and drops all else.
 func inRows(kind string, change func([]byte) []byte) plant {
 	return func(e *exchange, answer *coprocessor.Response) bool {
-		found := tikvtest.Surely(fieldsOf(answer.Data))
-		if e.query.Kind != kind || e.query.Chunks || len(found[3]) == 0 {
+		var found tipb.SelectResponse
+		if found.Unmarshal(answer.Data) != nil || e.query.Kind != kind || e.query.Chunks || len(found.Chunks) == 0 {
 			return false
 		}
-		rows := slices.Clone(tikvtest.Surely(fieldsOf(found[3][0])).last(3))
-		answer.Data = []byte(message{}.part(3, message{}.part(3, change(rows))))
+		changed := tipb.SelectResponse{Chunks: []tipb.Chunk{{RowsData: change(slices.Clone(found.Chunks[0].RowsData))}}}
+		answer.Data = tikvtest.Surely(changed.Marshal())
 		return true
 	}
 }
@@ -138,7 +139,11 @@ func replay(t *testing.T, change plant) (selects []decoded) {
 		}
 		e := newExchange(&s.query, &cache, taskOf(each.Region, request.Ranges), s.ts, request.PagingSize)
 		e.request.Tasks = request.Tasks
-		tikvtest.WantEqual(t, tikvtest.Surely(e.request.Marshal()), each.Request) // what the store has understood
+		// Send what the store has understood. The record omits fields with default values, which tipb writes.
+		var plan tipb.DAGRequest
+		tikvtest.WantEqual(t, plan.Unmarshal(request.Data), nil)
+		request.Data = tikvtest.Surely(plan.Marshal())
+		tikvtest.WantEqual(t, tikvtest.Surely(e.request.Marshal()), tikvtest.Surely(request.Marshal()))
 		if _ = changed.Unmarshal(each.Answer); change != nil && change(e, &changed) {
 			answer, isPlanted = changed, true
 		}
