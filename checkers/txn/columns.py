@@ -35,6 +35,7 @@ RECORDED: Final = 5  # the length of a list that was read by an operation that i
 HIDDEN: Final = 6  # an element whose writer is open, see ``checkers.txn.repeated_values``
 
 _SMALL: Final = 1 << 62  # smaller integers are their own codes
+_LOW: Final = -_SMALL
 _SHORT: Final = {"read": "r", "write": "w"}  # other names of micro-operations
 
 _MISMATCH: Final = "the micro-operations of the completion are not those of its invocation"
@@ -124,8 +125,8 @@ class _TxnEncoder:
             if f != write:
                 f = _SHORT.get(f, f)  # noqa: PLW2901 (faster)
             if f == write and given is not None:
-                number = key if type(key) is int and -_SMALL < key < _SMALL else self.names.key(key)
-                rows += (WRITE, number, given if type(given) is int and -_SMALL < given < _SMALL else code(given))
+                number = key if type(key) is int and _LOW < key < _SMALL else self.names.key(key)
+                rows += (WRITE, number, given if type(given) is int and _LOW < given < _SMALL else code(given))
             elif f != "r":
                 raise ValueError("unknown")
 
@@ -138,17 +139,17 @@ class _TxnEncoder:
                 f, asked_f = _SHORT.get(f, f), _SHORT.get(asked_f, asked_f)  # noqa: PLW2901 (faster)
             if f != asked_f or key != asked_key or (f != "r" and given != asked_value):
                 raise ValueError(_MISMATCH)
-            number = key if type(key) is int and -_SMALL < key < _SMALL else self.names.key(key)
+            number = key if type(key) is int and _LOW < key < _SMALL else self.names.key(key)
             if f == "r":
                 if given is None:
                     rows += (UNREAD, number, 0) if recorded else (READ, number, self._initial)
                 elif of_lists:
                     self._add_list(rows, number, given, recorded)
                 else:
-                    is_small = type(given) is int and -_SMALL < given < _SMALL
+                    is_small = type(given) is int and _LOW < given < _SMALL
                     rows += (READ, number, given if is_small else code(given))
             elif f == write and given is not None:
-                rows += (WRITE, number, given if type(given) is int and -_SMALL < given < _SMALL else code(given))
+                rows += (WRITE, number, given if type(given) is int and _LOW < given < _SMALL else code(given))
             else:
                 raise ValueError("unknown")
 
@@ -212,7 +213,7 @@ class ListAppendEncoder(_TxnEncoder):
 
 def _add_elements(rows: Rows, key: int, elements: list[Any], code: Callable[[Any], int]) -> None:
     for each in elements:
-        rows += (ELEMENT, key, each if type(each) is int and -_SMALL < each < _SMALL else code(each))
+        rows += (ELEMENT, key, each if type(each) is int and _LOW < each < _SMALL else code(each))
 
 
 def _common(one: list[Any], other: list[Any]) -> int:

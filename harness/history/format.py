@@ -24,7 +24,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import DIGITS
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.columns import NEMESIS_CODE, TYPE_CODES, TYPES
-from quorumquake.harness.history.nesting import TOO_DEEP, has_deep_line, is_too_deep
+from quorumquake.harness.history.nesting import TOO_DEEP, has_deep_span, is_too_deep
 from quorumquake.harness.history.source import Source
 
 UNREADABLE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)  # what decoding JSON can raise
@@ -205,16 +205,29 @@ def decode_lines(text: bytes, *decoders: msgspec.json.Decoder[Any]) -> tuple[lis
 
     Return the objects and the ends of the lines; None if the text has another form.
     """
-    if not (text.startswith(b"{") and text.endswith(b"}\n")):
+    if not (text.startswith(b"{") and text.endswith(b"\n")):
         return None
-    ends = np.flatnonzero(np.frombuffer(text, np.uint8) == ord("\n")) + 1
+    letters = np.frombuffer(text, np.uint8)
+    breaks = np.flatnonzero(letters == ord("\n"))
+    last = breaks - 1 - (letters[breaks - 1] == ord("\r"))
     # Strings in JSON cannot contain a line break. So if there are as many objects as lines, each line has one object.
-    if text.count(b"}\n{") != len(ends) - 1 or has_deep_line(text, np.diff(ends, prepend=0)):
+    if (letters[last] != ord("}")).any() or (letters[breaks[:-1] + 1] != ord("{")).any():
+        return None
+    objects = decode_spans(text, breaks + 1, *decoders)
+    return None if objects is None else (objects, breaks + 1)
+
+
+def decode_spans(text: bytes, ends: Integers, *decoders: msgspec.json.Decoder[Any]) -> list[Any] | None:
+    """Decode a JSON value for each span of the text, with the first decoder that accepts all; None if none does.
+
+    The spans follow each other, and end at ``ends``. Only blanks may separate the values.
+    """
+    if has_deep_span(text, np.diff(ends, prepend=0)):
         return None
     for decoder in decoders:
         with contextlib.suppress(*UNREADABLE):
-            objects = decoder.decode_lines(text)
-            return (objects, ends) if len(objects) == len(ends) else None
+            values = decoder.decode_lines(text)
+            return values if len(values) == len(ends) else None
     return None
 
 

@@ -43,6 +43,8 @@ class Interner:
         Raises:
             ValueError: the value is a list, a map, or a number that has lost digits.
         """
+        if type(value) is str:
+            return self._codes.get(value) or self._new(value, value)
         value = value if type(value) is not float else whole(value)
         if type(value) is int and FIRST_INTEGER <= value < NIL:
             return value
@@ -59,7 +61,7 @@ class Interner:
         Raises:
             ValueError: the key has lost digits, or has no JSON.
         """
-        if type(value) not in (list, dict):
+        if type(value) is not list and type(value) is not dict:
             return self.code(value)
         try:
             name = msgspec.json.encode(value, order="sorted")  # here 1, 1.0 and true differ, too

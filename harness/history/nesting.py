@@ -18,10 +18,8 @@ _NO_DELIMITERS: Final = bytes(set(range(256)) - set(b'[]{}"'))
 
 # What delimits values: brackets change the depth, and a quotation mark begins or ends a string.
 _QUOTE: Final = 2
-_DELIMITERS: Final = np.zeros(256, np.int8)
-_DELIMITERS[list(b"{[")] = 1
-_DELIMITERS[list(b"}]")] = -1
-_DELIMITERS[ord('"')] = _QUOTE
+_CODES: Final = {"{": 1, "[": 1, "}": -1, "]": -1, '"': _QUOTE}
+_DELIMITERS: Final = np.array([_CODES.get(chr(byte), 0) for byte in range(256)], np.int8).tobytes()
 
 
 def is_too_deep(text: bytes, most: int = NESTING.most) -> bool:
@@ -32,8 +30,8 @@ def is_too_deep(text: bytes, most: int = NESTING.most) -> bool:
     return any(depth.max(initial=0) > most for _, _, depth in _brackets(delimiters))
 
 
-def has_deep_line(text: bytes, lengths: Integers) -> bool:
-    """Whether one of the lines, which have these lengths, is nested too deeply."""
+def has_deep_span(text: bytes, lengths: Integers) -> bool:
+    """Whether one of the consecutive spans of the text, which have these lengths, is nested too deeply."""
     long = np.flatnonzero(lengths > _SHORT)
     if not len(long):
         return False
@@ -76,11 +74,11 @@ def _brackets(blocks: Iterator[bytes]) -> Iterator[tuple[Integers, Integers, Int
     """Yield for each block its brackets outside strings: their positions, 1 or -1, and the depth behind them."""
     start = quotes_before = depth_before = 0
     for block in blocks:
-        codes = _DELIMITERS[np.frombuffer(block, np.uint8)]
-        at = np.flatnonzero(codes)
+        codes = np.frombuffer(block.translate(_DELIMITERS), np.int8)
+        at = np.flatnonzero(codes != 0)  # several times faster for booleans
         codes = codes[at]
         quotes = codes == _QUOTE
-        brackets = ~quotes & (np.cumsum(quotes) & 1 == quotes_before & 1)
+        brackets = np.flatnonzero(~quotes & (np.cumsum(quotes, dtype=np.uint8) & 1 == quotes_before & 1))
         steps = codes[brackets]
         yield at[brackets] + start, steps, np.cumsum(steps, dtype=np.int64) + depth_before
         start += len(block)

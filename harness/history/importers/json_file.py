@@ -10,9 +10,10 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from quorumquake.harness.history.format import UNREADABLE, Malformed, decode_lines, in_words
+from quorumquake.harness.core.arrays import Integers
+from quorumquake.harness.history.format import UNREADABLE, Malformed, decode_lines, decode_spans, in_words
 from quorumquake.harness.history.importers.edn import without_halves
-from quorumquake.harness.history.importers.records import ENTRY, HALVES, PlainEntry, RecordBlock
+from quorumquake.harness.history.importers.records import ENTRY, HALVES, RecordBlock
 from quorumquake.harness.history.nesting import TOO_DEEP, find_values, is_too_deep
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source, too_long
@@ -21,7 +22,6 @@ _BLOCK: Final = 1 << 20  # bytes to read at once
 _BETWEEN: Final = b" \t\r\n,"  # may stand between two operations
 _NO_OBJECT: Final = "not JSON: an operation is an object in braces"
 _ANY: Final = msgspec.json.Decoder()
-_ENTRIES: Final = msgspec.json.Decoder(list[PlainEntry])
 
 
 def _lead(text: bytes) -> int:
@@ -70,24 +70,31 @@ def _parse_objects(source: Source, text: bytes, at: int) -> tuple[list[Any], lis
     is the first.
     """
     starts, ends = find_values(text)
-    objects: list[bytes] = []
+    if starts and (values := _decode_objects(text, np.array(starts), np.array(ends))) is not None:
+        return values, ends
+    values = []
     for before, start, end in zip([0, *ends], starts, ends, strict=False):
         if text[before:start].strip(_BETWEEN) or is_too_deep(text[start:end]):
             break
-        objects.append(text[start:end])
-    if not objects and starts and starts[0] > _lead(text):
+        try:
+            values.append(_parse(text[start:end], source))
+        except ValueError as error:
+            if values:
+                break
+            raise Malformed(at + start, str(error)) from None
+    if not values and starts and starts[0] > _lead(text):
         raise Malformed(at + _lead(text), _NO_OBJECT)
-    if not objects and is_too_deep(text):
+    if not values and is_too_deep(text):
         raise Malformed(at + _lead(text), TOO_DEEP)
-    with contextlib.suppress(*UNREADABLE):
-        return _ENTRIES.decode(b"[" + b",".join(objects) + b"]"), ends[: len(objects)]
-    values: list[Any] = []
-    try:
-        values.extend(_parse(each, source) for each in objects)
-    except ValueError as error:
-        if not values:
-            raise Malformed(at + starts[0], str(error)) from None
     return values, ends[: len(values)]
+
+
+def _decode_objects(text: bytes, starts: Integers, ends: Integers) -> list[Any] | None:
+    """Decode the objects between ``starts`` and ``ends`` all at once; return None if any has a problem."""
+    letters = np.frombuffer(text, np.uint8, int(ends[-1])).copy()
+    between = np.repeat(np.tile([True, False], len(ends)), np.diff(np.column_stack((starts, ends)).ravel(), prepend=0))
+    letters[between & (letters == ord(","))] = ord(" ")
+    return decode_spans(letters.tobytes(), ends, ENTRY, _ANY)
 
 
 def _finish(source: Source, text: bytes, at: int, *, in_array: bool) -> None:

@@ -99,6 +99,7 @@ def meanings(name: str) -> tuple[str, ...]:
     return ()
 
 
+@functools.lru_cache(maxsize=1024)
 def unit_in(name: str) -> str:
     """Return the unit that a name states, as in ``start_ms`` or ``Start (ms)``."""
     words = _words(name)

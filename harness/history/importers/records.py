@@ -16,7 +16,7 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, READ, Op, OpType
-from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE
+from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.format import FIELDS, Block, ints, make_block
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.names import role_of
@@ -52,6 +52,12 @@ class PlainEntry(Op, kw_only=True, forbid_unknown_fields=True):
     process: int | str  # pyright: ignore[reportGeneralTypeIssues]
     type: OpType  # pyright: ignore[reportGeneralTypeIssues]
     f: str | None = None  # pyright: ignore[reportIncompatibleVariableOverride]
+
+
+class _WiderEntry(PlainEntry, kw_only=True, forbid_unknown_fields=False):
+    """A record that may have further fields, and an error of any type."""
+
+    error: Any = None
 
 
 ENTRY: Final = msgspec.json.Decoder(PlainEntry)
@@ -109,12 +115,24 @@ def as_map(record: Any) -> dict[str, Any]:
 
 def is_transaction(value: Any) -> bool:
     """Whether the value is a list of micro-operations."""
-    return type(value) is list and all(type(each) is list and each[1:] and type(each[0]) is str for each in value)
+    if type(value) is not list:
+        return False
+    for step in value:  # noqa: SIM110 (twice as fast)
+        if type(step) is not list or len(step) < 2 or type(step[0]) is not str:
+            return False
+    return True
 
 
 def complete_reads(f: str | None, entry_type: str, value: Any) -> None:
     """Append nil to each read of a transaction that has no result yet. Elle accepts ``[:r 7]`` for ``[:r 7 nil]``."""
-    if entry_type != OK and f not in _ECHOED and is_transaction(value):
+    if entry_type == OK or f in _ECHOED or type(value) is not list:
+        return
+    for step in value:
+        if type(step) is list and len(step) == 2:
+            break
+    else:
+        return
+    if is_transaction(value):
         for step in value:
             if len(step) == 2 and step[0] in ("r", READ):
                 step.append(None)
@@ -194,7 +212,7 @@ class Plain:
             self.foreign |= op.f is None or op.type != INFO
             self.complete(op)
         block.type[block.process < 0] = INFO_CODE
-        for op in () if self.is_literal else ops:
+        for op in () if self.is_literal else itertools.compress(ops, (block.type != OK_CODE).tolist()):
             complete_reads(op.f, op.type, op.value)
         self._screen([op for op in ops if op.process != NEMESIS] if nemesis else ops, asked)
         return block
@@ -249,11 +267,12 @@ class Plain:
             raise Unusual
         others = {name: value for name, value in record.items() if name not in FIELDS}
         try:
-            op = msgspec.convert({name: record[name] for name in record.keys() & FIELDS - {"error"}}, PlainEntry)
+            op = msgspec.convert(record, _WiderEntry)
         except msgspec.ValidationError:
             raise Unusual from None
-        op.error = error_of(record.get("error"))
-        op.ext = {**others, **(op.ext or {})} if others else op.ext
+        op.error = error_of(op.error)
+        if others:
+            op.ext = others | op.ext if op.ext else others
         if op.process == NEMESIS:
             return op
         for name, value in others.items():

@@ -128,7 +128,8 @@ class FirstPass:
         if has_steps:  # Elle does not look at f
             f = word if word and f in words.UNCHECKED else f
             word = "txn"
-        key, space = ([cells[role]] if role in cells else [] for role in ("key", "namespace"))
+        key = [cells["key"]] if "key" in cells else []
+        space = [cells["namespace"]] if "namespace" in cells else []
         own = record.get("ext") or {}
         ext = {name: record[name] for name in record if name not in FIELDS and name not in own} | own
         node = record.get("node")
@@ -143,7 +144,7 @@ class FirstPass:
         draft = Draft(at, index, time, process, entry_type, f, word, key, space, value, error, node)
         draft.ext = ext or record.get("ext")
         if process != NEMESIS and word != SKIP:
-            self._of_client(draft, record, layout)
+            self._of_client(draft, record, layout, cells)
         return draft
 
     def _process(self, record: Mapping[str, Any], layout: FieldRoles, f: str, entry_type: OpType) -> int | str | None:
@@ -170,20 +171,20 @@ class FirstPass:
         self.has_time = True
         return time
 
-    def _of_client(self, draft: Draft, record: Mapping[str, Any], layout: FieldRoles) -> None:
+    def _of_client(self, draft: Draft, record: Mapping[str, Any], layout: FieldRoles, cells: Mapping[str, Any]) -> None:
         word = draft.word
         fields = self.fields
         asked, asked_record = (None, None) if draft.type == INVOKE else self._open.pop(draft.process, (None, None))
         if not isinstance(draft.process, str) or self.given.operation(draft.f):
             self.has_invocations |= draft.type == INVOKE
             self.words[draft.f] = word
-        draft.value = _value(draft, layout.cells(record))
+        draft.value = _value(draft, cells)
         if asked is not None:
             self._share_keys(asked, draft)
         if draft.type == INVOKE:
             self._open[draft.process] = draft, record
         else:
-            self._of_completion(asked, draft, record, layout)
+            self._of_completion(asked, draft, cells, [record[name] for name in layout.types])
         own = self._note_value(draft)
         if layout.others:
             draft.start, draft.end = (fields.moment(record, layout, role) for role in ("start", "end"))
@@ -193,14 +194,14 @@ class FirstPass:
             fields.note(record, layout, asked_record)
             fields.compare(record, layout, draft.type, word, own)
 
-    def _of_completion(self, asked: Draft | None, done: Draft, record: Mapping[str, Any], layout: FieldRoles) -> None:
-        output, outcome = map(layout.cells(record).get, ("output", "outcome"))
+    def _of_completion(self, asked: Draft | None, done: Draft, cells: Mapping[str, Any], types: list[Any]) -> None:
+        output, outcome = cells.get("output"), cells.get("outcome")
         if done.word in _CHANGES:
             self._of_change(asked, done, outcome if str(outcome).lower() in words.NO else output)
         elif output is not None and done.type == OK:
             done.value = [done.value[0], output] if self.has_pairs and is_pair(done.value) else output
         elif done.word == READ and done.type != OK:
-            self._of_failed_read(asked, done, [done.error, *(record[name] for name in layout.types)])
+            self._of_failed_read(asked, done, [done.error, *types])
         if done.word == "txn" and asked is not None and _lacks(_writes(asked.value), _writes(done.value)):
             steps = zip(asked.value, done.value, strict=True)
             asked.value = [old if old[0] in ("r", READ) else new for old, new in steps]
