@@ -1,17 +1,17 @@
-"""CPU seconds of the whole command `quorumquake check`, beside other checkers, other formats and shorter histories.
+"""CPU seconds of the whole command `quorumquake check`, beside other checkers.
 
     python benchmarks/bench_peers.py [--alone] [--keep FOLDER] [--only WORD] [--tries N] [OPERATIONS]
 
-It prints a table in Markdown, with the ratio and the goal of each row. The histories are those of
-``bench_transactions.py`` and ``bench_registers.py``. The peers get the same operations in their own format: AWDIT
-(https://github.com/lassemoldrup/AWDIT) if `awdit` is on the PATH, and Porcupine if Go can build
-``benchmarks/porcupine``. Other programs disturb the times, so only the ratios within one run of this script count.
+It prints the table of docs/reference/performance.md. quorumquake checks each history twice: from JSON lines alone, and
+with the ``columns.bin`` that a run records beside them. The histories are those of ``bench_transactions.py`` and
+``bench_registers.py``. AWDIT (https://github.com/lassemoldrup/AWDIT) gets them in its own format, if `awdit` is on the
+PATH. Porcupine gets the JSON lines, if Go can build ``benchmarks/porcupine``. Other programs disturb the times, so
+compare them only within one run of this script.
 """
 
 from __future__ import annotations
 
 import argparse
-import functools
 import os
 import shutil
 import subprocess
@@ -24,12 +24,12 @@ from typing import Final, NamedTuple
 from peer_histories import PROCESSES, File, provide
 
 CHECK: Final = (sys.executable, "-m", "quorumquake", "check")
-AWDIT: Final = (  # the work, our model, its level, the goal
-    ("read committed", "read-committed", "read-committed", 0.8),
-    ("read atomic", "read-atomic", "read-atomic", 1),
-    ("causal", "transactional-causal", "causal", 0.35),
+AWDIT_LEVELS: Final = (  # the title, our model, its level
+    ("read committed", "read-committed", "read-committed"),
+    ("read atomic", "read-atomic", "read-atomic"),
+    ("causal", "transactional-causal", "causal"),
 )
-LONG_S: Final = 8  # a row with a longer command is not tried again
+LONG_S: Final = 8  # a longer command is not tried again
 
 
 class Command(NamedTuple):
@@ -46,88 +46,55 @@ class Command(NamedTuple):
     says: str = ""
 
 
-class Usage(NamedTuple):
-    """What a command took, with its child processes: CPU seconds, and the peak memory of the largest one."""
-
-    seconds: float
-    megabytes: int
-
-
 class Row(NamedTuple):
-    """Two commands side by side.
+    """A check of JSON lines, and the same check by another tool, if there is one."""
 
-    Attributes:
-        work: what the first one does.
-        own: the first one.
-        beside: what the second one is.
-        other: the second one; None if its program is missing.
-        goal: the greatest ratio of their times.
-        of_memory: whether the goal also holds for their memory.
-    """
-
-    work: str
+    title: str
     own: Command
-    beside: str
-    other: Command | None
-    goal: float
-    of_memory: bool = False
+    peer_name: str = ""
+    peer: Command | None = None
+
+    @property
+    def from_columns(self) -> Command:
+        """Our check of the same history with its ``columns.bin``."""
+        return self.own._replace(file=self.own.file._replace(suffix="columns"))
 
 
 def main(folder: Path, size: int, *, alone: bool, only: str, tries: int) -> None:
     peers = (None, None) if alone else (shutil.which("awdit"), build_porcupine(folder))
-    rows = [row for row in (*beside_peers(size, *peers), *beside_itself(size)) if only in f"{row.work} {row.beside}"]
-    provide(folder, [command.file for row in rows for command in (row.own, row.other) if command])
-    measured = functools.cache(lambda command, _try: measure(command, folder))
-    print("| work | quorumquake | beside | | ratio | goal |\n|---|---|---|---|---|---|")
+    rows = [row for row in all_rows(size, *peers) if only in f"{row.title} {row.peer_name}"]
+    provide(folder, [command.file for row in rows for command in (row.own, row.from_columns, row.peer) if command])
+    print("| history and model | from JSON | from `columns.bin` | other tool |\n|---|---|---|---|")
     for row in rows:
-        pairs: list[list[Usage]] = []
-        while not pairs or (len(pairs) < tries and max(pairs[0]).seconds < LONG_S):
-            pairs.append([measured(command, len(pairs)) for command in (row.own, row.other) if command])
-        print(line_of(row, *map(min, zip(*pairs, strict=True))), flush=True)
+        from_json, from_columns = (best_time(command, folder, tries) for command in (row.own, row.from_columns))
+        peer = f"{row.peer_name}: {best_time(row.peer, folder, tries):.1f} s " if row.peer else ""
+        print(f"| {row.title} | {from_json:.1f} s | {from_columns:.1f} s | {peer}|", flush=True)
 
 
-def beside_peers(size: int, awdit: str | None, porcupine: str | None) -> Iterator[Row]:
+def all_rows(size: int, awdit: str | None, porcupine: str | None) -> Iterator[Row]:
     file = File("rw-register", size)
-    for work, model, level, goal in AWDIT:
+    for title, model, level in AWDIT_LEVELS:
         peer = Command((awdit, "check", "-i", level), file._replace(suffix="plume"), "Consistent.") if awdit else None
-        yield Row(f"rw-register, {work}", Command((*CHECK, "--model", model), file), "AWDIT", peer, goal)
+        yield Row(f"rw-register, {title}", Command((*CHECK, "--model", model), file), "AWDIT", peer)
     file = File("registers", size)
     peer = Command((porcupine,), file) if porcupine else None
-    yield Row("registers, linearizable", Command(CHECK, file), "Porcupine", peer, 0.18)
+    yield Row("registers, linearizable", Command(CHECK, file), "Porcupine", peer)
+    yield Row("list-append, strict serializable", Command(CHECK, File("list-append", size)))
+    causal = (*CHECK, "--model", "transactional-causal")
+    yield Row(f"rw-register, causal, {PROCESSES:,} clients", Command(causal, File("crowd", size)))
+    yield Row("the same with a stale read", Command(causal, File("crowd-stale", size)))
 
 
-def beside_itself(size: int) -> Iterator[Row]:
-    for name in ("registers", "list-append"):
-        edn, json = (Command(CHECK, File(name, size, suffix)) for suffix in ("edn", "jsonl"))
-        yield Row(f"{name} in EDN", edn, "JSON lines", json, 2)
-    for name, work in (
-        ("crowd", f"causal, {PROCESSES:,} processes"),
-        ("crowd-stale", "causal, the same, a stale read"),
-    ):
-        long, short = (Command((*CHECK, "--model", "transactional-causal"), File(name, n)) for n in (size, size // 10))
-        yield Row(work, long, f"{size // 10:,} operations", short, 12)
-    for name in ("registers", "list-append"):
-        json = Command(CHECK, File(name, size // 5))
-        for suffix, form in (("txt", "history.txt"), ("csv", "CSV")):
-            own = Command(CHECK, File(name, size // 5, suffix))
-            yield Row(f"{name} in {form}, {size // 5:,}", own, "JSON lines", json, 2, of_memory=True)
+def best_time(command: Command, folder: Path, tries: int) -> float:
+    """Return the least CPU seconds of several tries."""
+    times = [measure(command, folder)]
+    while len(times) < tries and times[0] < LONG_S:
+        times.append(measure(command, folder))
+    return min(times)
 
 
-def line_of(row: Row, own: Usage, other: Usage | None = None) -> str:
-    """Return a line of the table."""
-
-    def text(usage: Usage) -> str:
-        return f"{usage.seconds:.1f} s" + f"; {usage.megabytes} MB" * row.of_memory
-
-    if other is None:
-        return f"| {row.work} | {text(own)} | {row.beside} | not measured | | {row.goal:g} |"
-    ratios = [own.seconds / other.seconds, *[own.megabytes / other.megabytes] * row.of_memory]
-    ratio, goal = "; ".join(f"{each:.2f}" for each in ratios), f"{row.goal:g}" + ", missed" * (max(ratios) > row.goal)
-    return f"| {row.work} | {text(own)} | {row.beside} | {text(other)} | {ratio} | {goal} |"
-
-
-def measure(command: Command, folder: Path) -> Usage:
-    """Run a command; exit with an error unless it finds its history valid."""
+def measure(command: Command, folder: Path) -> float:
+    """Return the CPU seconds of a command with its children; exit with an error unless it finds its history valid."""
     words: Sequence[str] = [*command.words, str(command.file.path(folder))]
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         assert process.stdout is not None
@@ -136,7 +103,7 @@ def measure(command: Command, folder: Path) -> Usage:
         process.returncode = os.waitstatus_to_exitcode(status)
     if process.returncode or command.says not in output:
         sys.exit(f"{' '.join(words)} must find the history valid: exit code {process.returncode}\n{output[-2000:]}")
-    return Usage(usage.ru_utime + usage.ru_stime, usage.ru_maxrss // 1024)
+    return usage.ru_utime + usage.ru_stime
 
 
 def build_porcupine(folder: Path) -> str | None:

@@ -13,11 +13,12 @@ from typing import Final, NamedTuple
 import bench_registers
 import bench_transactions
 import msgspec
-from foreign_files import write_csv, write_text
 
+from quorumquake.harness.check.files import kind_in
 from quorumquake.harness.core.op import INFO, INVOKE, OK, Op
-from quorumquake.harness.history.edn_writer import edn_line
-from quorumquake.harness.history.run_folder import HISTORY
+from quorumquake.harness.history.recorder import Recorder
+from quorumquake.harness.history.run_folder import COLUMNS, HISTORY
+from quorumquake.harness.history.source import Source
 
 PROCESSES: Final = 1_000  # of the histories ``crowd`` and ``crowd-stale``
 _AT_ONCE: Final = 2  # processes that write
@@ -29,7 +30,8 @@ class File(NamedTuple):
     Attributes:
         name: ``list-append``, ``rw-register``, ``registers``, ``crowd`` or ``crowd-stale``.
         size: the number of operations.
-        suffix: ``jsonl``, ``edn``, ``txt``, ``csv``, or ``plume`` for AWDIT.
+        suffix: ``jsonl``, ``plume`` for AWDIT, or ``columns`` for a folder with the
+            JSON lines and their ``columns.bin``.
     """
 
     name: str
@@ -81,16 +83,20 @@ def _entries(history: Path) -> Iterator[Op]:
         yield from map(msgspec.json.Decoder(Op).decode, lines)
 
 
-def _write_edn(history: Path, target: Path) -> None:
-    with target.open("wb") as out:
-        out.writelines(map(edn_line, _entries(history)))
+def _record(history: Path, target: Path) -> None:
+    """Write the history with its columns, as a run does."""
+    target.mkdir()
+    encoder = kind_in(Source.open(history), None).encoder()
+    with Recorder(target / HISTORY, target / COLUMNS, encoder) as recorder:
+        for op in _entries(history):
+            recorder.record(op)
 
 
 def _write_plume(history: Path, target: Path) -> None:
     """Write the transactions for AWDIT, where 0 is the initial value. Those of unknown outcome have all committed."""
     with target.open("w") as out:
         for number, op in enumerate(op for op in _entries(history) if op.type in (OK, INFO)):
-            known = (each for each in op.value if op.type == OK or each[0] == "w")
+            known = (step for step in op.value if op.type == OK or step[0] == "w")
             out.writelines(f"{f}({key},{value or 0},{op.process},{number})\n" for f, key, value in known)
 
 
@@ -106,9 +112,7 @@ def _add_stale_read(history: Path, target: Path) -> None:
 
 
 _CONVERTERS: Final[dict[str, Callable[[Path, Path], None]]] = {
-    "edn": _write_edn,
-    "txt": write_text,
-    "csv": write_csv,
+    "columns": _record,
     "plume": _write_plume,
     "jsonl": _add_stale_read,
 }

@@ -18,7 +18,7 @@ SMALL = {
     "bench_incidents": ["1", "1", "conflict-with-itself"],
     "bench_long_run": ["400"],
     "bench_many_runs": ["1", "21", "1"],
-    "bench_peers": ["--alone", "--tries", "1", "--only", "registers in", "200"],
+    "bench_peers": ["--alone", "--tries", "1", "--only", "linearizable", "200"],
     "bench_memory": ["200", "queue"],
     "bench_recorder": ["200"],
     "bench_recording": ["10"],
