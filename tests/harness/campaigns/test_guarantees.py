@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.docker.objects import FoundCluster
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.cluster.tikv_in_docker import cluster as docker_cluster
@@ -142,7 +143,7 @@ def test_a_kept_cluster_that_is_too_small_is_named_as_the_reason(planned, monkey
     options = DockerOptions(pd=1, kv=3, pd_image="", kv_image="", version="", subnet="10.9.0.0/24")
     found = FoundCluster("small", json.dumps(vars(options)), tuple(nodes))
     monkeypatch.setattr(docker_cluster, "find_cluster", lambda *_: found)
-    monkeypatch.setattr(docker_cluster.DockerHost, "read_file", lambda *_: b"")
+    monkeypatch.setattr(DockerHost, "read_file", lambda *_: b"")
     rows, specs, messages = planned(only=("placement",), cluster="docker:small")
     reason = "Placement needs more than 3 stores; use `quorumquake cluster up` with --kv 4."
     assert (rows["placement"]["verdict"], rows["placement"]["reason"], specs) == ("not tested", reason, {})

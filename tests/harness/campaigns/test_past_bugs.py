@@ -17,7 +17,7 @@ FILES = [*sorted(SCENARIOS.glob("*.toml")), SCENARIOS.parent / "late-timeout-now
 @pytest.fixture(autouse=True)
 def _any_machine(monkeypatch):
     monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.engine_answers", lambda: False)
-    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.cluster.why_no_disks", lambda: "")
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.abilities.why_no_disks", lambda: "")
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)

@@ -56,7 +56,7 @@ MAY_REPLACE = (
     # A campaign makes a variant of a run.
     "harness/campaigns/",
     # This spec describes a container, not a run.
-    "cluster/tikv_in_docker/cluster.py:DockerCluster._host",
+    "cluster/tikv_in_docker/containers.py:ContainerCluster._host",
     "cluster/hosts/docker/host.py:DockerHost._replace",
     "cluster/hosts/docker/host.py:DockerHost.renew",
 )

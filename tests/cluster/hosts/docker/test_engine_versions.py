@@ -12,7 +12,7 @@ import pytest
 from quorumquake.cluster.hosts.docker.images import ensure_images
 from quorumquake.cluster.hosts.docker.objects import find_cluster
 from quorumquake.cluster.tikv.setup.layout import ClusterLayout
-from quorumquake.cluster.tikv_in_docker.cluster import layout_of
+from quorumquake.cluster.tikv_in_docker.existing import layout_of
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
 

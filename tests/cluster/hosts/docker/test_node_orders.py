@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import docker.errors
 import pytest
 
+from quorumquake.cluster.hosts.docker.memory_plan import MemoryPlan
 from quorumquake.cluster.tikv.setup.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import cluster as module
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
@@ -120,7 +121,7 @@ def test_a_network_that_is_being_created_during_an_interruption_is_removed(engin
         return {}
 
     monkeypatch.setattr(module, "ensure_images", nothing)
-    monkeypatch.setattr(module.MemoryPlan, "prepare", nothing)
+    monkeypatch.setattr(MemoryPlan, "prepare", nothing)
     monkeypatch.setattr(module, "create_network", create_network)
     monkeypatch.setattr(module, "remove_cluster", lambda _engine, name: there.remove(name))
     cluster = DockerCluster(engine, layout, "for a run")

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.linux import loop_disk
+from quorumquake.cluster.tikv_in_docker import abilities
 from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.drill_table import FAILURES
@@ -28,7 +29,7 @@ def _no_engine(monkeypatch):
 
 
 def with_disks(monkeypatch, why_not):
-    for module in (loop_disk, tikv_in_docker):
+    for module in (loop_disk, abilities):
         monkeypatch.setattr(module, "why_no_disks", lambda: why_not)
 
 
