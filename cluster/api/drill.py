@@ -1,6 +1,6 @@
-"""Cheap questions that a drill asks several times a second: where some keys lie, and how the servers are.
+"""Cheap queries that a drill repeats several times a second: the regions of some keys, and the servers' state.
 
-Servers are named as nodes. Each question takes a few seconds at most, and raises nothing: None means no answer.
+Servers are named as nodes. Each query takes a few seconds at most, and raises nothing: None means no answer.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class SeenRegion(NamedTuple):
     """A region that has some of the keys.
 
     Attributes:
-        keys: their positions in the sorted keys.
+        keys: the indexes of the watched keys that lie in the region.
         leader: empty if none is known.
         voters: the stores whose replicas count for a majority.
         lagging: the stores whose replicas PD lists as pending or down.
@@ -39,8 +39,8 @@ class SeenStores(NamedTuple):
     Attributes:
         states: such as ``Up`` or ``Disconnected``.
         slow_scores: from 1 to 100; empty if the stores report none.
-        evicted: those whose leaders PD moves away because they were slow; None if PD does not say.
-        busy: those that get no leaders yet, as after a start.
+        evicted: the stores whose leaders PD moves away because they were slow; None if PD does not say.
+        busy: the stores that get no leaders yet, as after a start.
     """
 
     states: Mapping[str, str]
@@ -53,7 +53,7 @@ class Lookout(Protocol):
     """Watches the regions of some keys. Only ``readmit`` changes the cluster."""
 
     async def regions(self) -> list[SeenRegion] | None:
-        """Return the regions that have keys, in their order. Just after a split, they can have a gap."""
+        """Return the regions of the watched keys, in key order. Just after a split, the list can have a gap."""
         ...
 
     async def count_regions(self) -> int | None:
@@ -69,7 +69,7 @@ class Lookout(Protocol):
         ...
 
     async def replica(self, group: int, node: str) -> ReplicaState | str:
-        """Return what a replica of a region or of ``PD_GROUP`` says of itself, or a phrase on why it says nothing."""
+        """Return the state that a replica of a region or of ``PD_GROUP`` reports, or why it reports none."""
         ...
 
     async def timers(self) -> tuple[Timers, dict[str, str]]:
@@ -85,4 +85,4 @@ class Lookout(Protocol):
         ...
 
 
-OpenLookout = Callable[[Sequence[bytes]], Lookout]  # takes the keys in their order
+OpenLookout = Callable[[Sequence[bytes]], Lookout]  # takes the sorted keys

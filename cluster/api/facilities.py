@@ -50,14 +50,14 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         expect_lost_store: before ``start``, gives the stores the timers for ``outage-replace-store``.
         pruner: frees the memory of a long simulated run.
         reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
-        timers: returns those of the servers, also before ``start``; the defaults unless the run creates the cluster.
+        timers: returns the servers' timers, also before ``start``; the defaults unless the run creates the cluster.
         failover_timers: like ``timers``, but without stores whose slow elections decide no failover.
         probes: returns the requests of probes, if the cluster is simulated.
         message_recorder: the relay between the stores, if the run has one.
         backup_folder: after ``start``, the folder that all stores share, if the run has backups.
         holdings: measures the stores, if they were made for this run.
         preload: after ``start``, fills the cluster. It takes the workload's split keys, and a file for errors.
-        lookout: after ``start``, opens the watch of a drill, if the cluster is a TiKV that can have faults.
+        lookout: after ``start``, opens a drill's ``Lookout``, if the cluster is a TiKV that can have faults.
     """
 
     meter: Meter | None = None
@@ -121,7 +121,7 @@ class Meter(Protocol):
 
 
 class Holdings(Protocol):
-    """Measures what the stores use and hold. ``time_ns`` is the time for the entries."""
+    """Measures the resources that the stores use, and what they may leak. ``time_ns`` stamps the entries."""
 
     def bounds_ms(self) -> dict[str, int]:
         """Return how long an idle store may keep each holding."""
@@ -152,7 +152,7 @@ class RecordsMessages(Protocol):
         ...
 
     async def end_record(self) -> None:
-        """Write the remaining messages and the end mark. The stores go on talking."""
+        """Write the remaining messages and the end mark. The stores can still exchange messages."""
         ...
 
 
@@ -184,7 +184,7 @@ class Upgrades(Protocol):
     """Replaces the servers of nodes by those of another release."""
 
     async def why_not_now(self) -> str:
-        """Return why no server may be stopped now; empty if the cluster is whole."""
+        """Return why no server may be stopped now; empty if the cluster is healthy."""
         ...
 
     async def upgrade(self, name: str) -> Evidence:
@@ -227,7 +227,7 @@ class UserHosts(Protocol):
         ...
 
     async def require_calm(self, targets: Collection[str]) -> None:
-        """Raise an EnvironmentFailure unless all servers run, and the ``targets`` can bear another fault."""
+        """Raise an EnvironmentFailure unless all servers run, and the ``targets`` can tolerate another fault."""
         ...
 
 

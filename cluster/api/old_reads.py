@@ -18,8 +18,8 @@ from quorumquake.harness.core.op import SAFE_POINT, UNCONFIRMED_TS
 
 T = TypeVar("T")
 
-ANSWER_S: Final = 5.0  # a read waits so long for the safe point
-_READS: Final = ("get", "batch_get", "scan", "scan_reverse", "read_ahead")  # of a snapshot; the last two are optional
+ANSWER_S: Final = 5.0  # the timeout for PD's report of the safe point
+_READS: Final = ("get", "batch_get", "scan", "scan_reverse", "read_ahead")  # a snapshot may lack the last two
 
 
 class SafePointWatch:
@@ -61,13 +61,13 @@ class GuardedStore(Layer):
     """A ``Store`` whose reads of old snapshots raise ``BelowSafePoint`` instead of a result that may be wrong.
 
     A snapshot is old unless the current operation has taken a timestamp from PD that is not above it. Then it is like a
-    transaction, which a collector must spare.
+    transaction, whose versions the garbage collector must keep.
     """
 
     def __init__(self, inner: Store, watch: SafePointWatch) -> None:
         super().__init__(inner)
         self._watch = watch
-        self._first_ts: int | None = None  # that the current operation has taken
+        self._first_ts: int | None = None  # the first timestamp that the current operation has taken
         self._notes: dict[str, int] = {}
         if hasattr(inner, "read_replica"):
             self.read_replica = self._read_replica

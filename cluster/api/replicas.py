@@ -32,7 +32,7 @@ async def scan_replicas(probes: Probes, clock: Clock, route: Route, safe_point: 
     """Scan a region's replicas, and keep only the first keys in which they differ."""
     scans = await all_of(probes.records(route, store, safe_point, limit_s) for store in route.peers)
     kept: list[str] = []
-    for a, b in itertools.combinations([each.keys for each in scans if isinstance(each, ReplicaRecords)], 2):
+    for a, b in itertools.combinations([scan.keys for scan in scans if isinstance(scan, ReplicaRecords)], 2):
         kept += sorted({key for key, _ in a.items() ^ b.items()})[:_KEPT_KEYS]
     replicas: dict[str, ReplicaRecords | str] = {}
     for store, scan in zip(route.peers, scans, strict=True):

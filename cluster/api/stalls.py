@@ -28,11 +28,11 @@ class Route(msgspec.Struct, frozen=True):
     """A region as PD knows it.
 
     Attributes:
-        start, end: its keys within the run's keyspace; an empty ``end`` follows all keys.
+        start, end: its key range within the run's keyspace; an empty ``end`` follows all keys.
         epoch: the versions of its range and of its members.
         leader: empty if PD knows none.
         peers: the id of the replica on each store, including learners.
-        voters: the sets of which each must have a majority; two while the members change.
+        voters: the sets of voters that each need a majority; there are two during joint consensus.
         lags: the leader has reported a replica as pending, so PD would refuse a merge.
         witnesses: the stores whose replicas keep only the log, and serve no reads.
     """
@@ -80,7 +80,7 @@ class SafeTs(msgspec.Struct, frozen=True):
 
     Attributes:
         silent_ms: for how long no leader has sent the replica a safe timestamp.
-        is_paused: the replica holds it back, as during a snapshot or a merge.
+        is_paused: the replica does not advance its safe timestamp, as during a snapshot or a merge.
     """
 
     ts: int
@@ -112,7 +112,7 @@ class Probes(Protocol):
         ...
 
     async def member_state(self, member: str) -> ReplicaState | str:
-        """Return what a member of PD says of its own Raft group, or why it says nothing."""
+        """Return the Raft state that a member of PD reports, or why it reports none."""
         ...
 
     async def write(self, route: Route, store: str, key: bytes, ts: int, limit_s: float) -> Answer:
@@ -148,7 +148,7 @@ class Probes(Protocol):
         ...
 
     async def cancel_orders(self) -> None:
-        """Stop PD's balancing, and cancel the moves, splits and merges that it has on order, if PD answers."""
+        """Stop PD's balancing, and cancel the moves, splits and merges that it has scheduled, if PD answers."""
         ...
 
     async def transfer_leader(self, route: Route, store: str) -> bool:

@@ -44,7 +44,7 @@ class Direction:
         self._flowing.set()
 
     async def admit(self, size: int) -> None:
-        """Return when a piece of data with so many bytes may go on."""
+        """Wait until a chunk of data of this size may pass."""
         self.waiting += size
         try:
             if self.delay_s:
@@ -55,7 +55,7 @@ class Direction:
 
 
 class Route:
-    """The way to one server.
+    """The path through the proxy to one server.
 
     Attributes:
         server: its address.
@@ -89,9 +89,9 @@ class Proxy:
 
     Attributes:
         requests: the direction from the clients to the servers.
-        replies: the way back.
+        replies: the direction from the servers to the clients.
         routes: the routes that have a name, by that name.
-        turn: held by the fault that controls the proxy.
+        turn: the lock held by the fault that controls the proxy.
     """
 
     def __init__(self) -> None:
@@ -99,7 +99,7 @@ class Proxy:
         self.routes: dict[str, Route] = {}
         self.turn = asyncio.Lock()
         self._listeners: list[asyncio.Server] = []
-        self._servers: dict[asyncio.StreamWriter, asyncio.StreamWriter] = {}  # the other side of each client
+        self._servers: dict[asyncio.StreamWriter, asyncio.StreamWriter] = {}  # the server's side of each connection
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def route(self, server: Address, name: str = "", *, carries_commits: bool = True) -> Address:

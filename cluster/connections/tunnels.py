@@ -25,13 +25,13 @@ _VARIABLE: Final = "QUORUMQUAKE_TUNNELS"  # words of the form SUBNET=PORT
 
 @contextlib.contextmanager
 def route(subnet: str, port: int) -> Iterator[None]:
-    """Lead new connections to a subnet through the proxy at this port, until the block ends."""
+    """Route new connections to a subnet through the proxy at this port, until the block ends."""
     entry = f"{subnet}={port}"
     os.environ[_VARIABLE] = " ".join([entry, *_entries()])
     try:
         yield
     finally:
-        os.environ[_VARIABLE] = " ".join(each for each in _entries() if each != entry)
+        os.environ[_VARIABLE] = " ".join(other for other in _entries() if other != entry)
 
 
 def _entries() -> list[str]:

@@ -77,7 +77,7 @@ class NoAnswer(Exception):
     """A request got no answer.
 
     Attributes:
-        word: why, for the history.
+        word: the name of the error in the history.
         definite: the service has not received the request.
     """
 
@@ -87,7 +87,7 @@ class NoAnswer(Exception):
         self.definite = definite
 
 
-SERVICE: Final = "service"  # what only a ``ServiceCluster`` has among its capabilities
+SERVICE: Final = "service"  # the capability that only a ``ServiceCluster`` has
 REFUSED: Final = "connection-refused"
 BROKEN: Final = "connection-broken"
 
@@ -187,7 +187,7 @@ class ServiceCluster:
         reason = "quorumquake does not kill a service that it did not start"
         of_clients = (HURRY_COMMITS, DISTURB_REQUESTS)
         return {
-            **{name: each for name, each in self._cluster.capabilities().items() if name not in of_clients},
+            **{name: capability for name, capability in self._cluster.capabilities().items() if name not in of_clients},
             KILL_CLIENT: Capability(self.service.can_be_killed, reason),
             CUT_CONNECTIONS: Capability(bool(self.service.proxy), "it needs --target URL and --nemesis connection-cut"),
             SERVICE: Capability(available=True),

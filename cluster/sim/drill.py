@@ -30,9 +30,9 @@ class SimLookout:
         self._leaders: dict[int, str] = {}
 
     async def regions(self) -> list[SeenRegion]:
-        """Return the regions. Like PD, it names a leader that has gone until there is a new one."""
+        """Return the regions. Like PD, keep naming a dead leader until a new one is elected."""
         found = []
-        for region, leader in sorted(self._newest().values(), key=lambda each: each[0].start):
+        for region, leader in sorted(self._newest().values(), key=lambda pair: pair[0].start):
             end = len(self._keys) if region.end == wire.INFINITY else bisect_left(self._keys, region.end)
             keys = range(bisect_left(self._keys, region.start), end)
             self._leaders[region.id] = leader or self._leaders.get(region.id, "")
@@ -43,7 +43,7 @@ class SimLookout:
     def _newest(self) -> dict[int, tuple[wire.Region, str]]:
         """Return each region with its leader, which is empty if no running replica leads."""
         peers = [(peer, name) for name, server in self._tikv.items() if _runs(server) for peer in server.peers()]
-        peers.sort(key=lambda each: (each[0].raft.is_leader, each[0].raft.term))
+        peers.sort(key=lambda pair: (pair[0].raft.is_leader, pair[0].raft.term))
         return {
             peer.region.id: (peer.region, name if peer.raft.is_leader else "") for peer, name in peers if peer.region
         }

@@ -150,9 +150,9 @@ class SimProbes:
         data = peer.machine.data
         keys = {}
         for key in sorted(data.write.keys() | data.lock.keys()):
-            writes = [each for each in data.write.get(key, ()) if each.commit_ts > above_ts]
+            writes = [write for write in data.write.get(key, ()) if write.commit_ts > above_ts]
             if writes or key in data.lock:
-                values = [data.default.get((key, each.start_ts)) for each in writes]
+                values = [data.default.get((key, write.start_ts)) for write in writes]
                 digest = zlib.crc32(msgspec.msgpack.encode([writes, values, data.lock.get(key)]))
                 keys[repr(key)[2:-1]] = f"{len(writes)} writes, {int(key in data.lock)} locks, digest {digest:08x}"
         return ReplicaRecords((peer.raft.applied_index, peer.raft.applied_index), keys)
@@ -197,7 +197,7 @@ def _epoch(region: wire.Region | None) -> tuple[int, int]:
 
 
 def state_of(raft: Raft) -> ReplicaState:
-    """Return what a member of a Raft group would say of itself."""
+    """Return the state that a member of a Raft group would report."""
     role = "leader" if raft.is_leader else "follower"
     return ReplicaState(
         role, raft.term, raft.leader or "", raft.log.last_index, raft.commit, raft.applied_index, (0, 0)

@@ -45,8 +45,8 @@ _OF_STORES: Final = (
     "raftstore.inspect-interval",
     "server.graceful-shutdown-timeout",
 )
-# The last four stand for an answer in another format.
-_NO_USE: Final = (
+# The last four errors mean that an answer has an unexpected format.
+_QUERY_ERRORS: Final = (
     PdError, httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, LookupError, TypeError, ValueError, AttributeError
 )  # fmt: skip
 
@@ -79,9 +79,9 @@ class TikvLookout:
         self._name_at = name_at
         self._keys = keys
         self._encoded: list[bytes] = []
-        self._names: dict[int, str] = {}  # of the stores
+        self._names: dict[int, str] = {}  # the names of the stores by id
         self._status_urls: dict[str, str] = {}
-        self._evictor: dict[str, Any] = {}  # its configuration
+        self._evictor: dict[str, Any] = {}  # the configuration of PD's scheduler for slow stores
 
     async def close(self) -> None:
         """Close the connections."""
@@ -92,27 +92,29 @@ class TikvLookout:
         """Ask PD only for the range of the keys, because it may have a million other regions."""
         if not self._names and await self.stores() is None:
             return None
-        with contextlib.suppress(*_NO_USE):
+        with contextlib.suppress(*_QUERY_ERRORS):
             await self._api.key_prefix()
             keys = self._encoded = self._encoded or [self._api.encode(key) for key in self._keys]
             query = f"key={quote(keys[0], safe='')}&end_key={quote(keys[-1] + bytes(1), safe='')}&limit={_MOST_REGIONS}"
             answer = await self._api.get(f"/regions/key?{query}")
             found = []
-            for each in sorted(map(region_from, answer["regions"] or ()), key=lambda region: region.start):
-                own = range(bisect_left(keys, each.start), bisect_left(keys, each.end) if each.end else len(keys))
-                leader = self._name_of(each.leader) if each.leader else ""
-                found.append(SeenRegion(each.id, own, leader, self._named(each.voters), self._named(each.lagging)))
+            for region in sorted(map(region_from, answer["regions"] or ()), key=lambda region: region.start):
+                end = bisect_left(keys, region.end) if region.end else len(keys)
+                own = range(bisect_left(keys, region.start), end)
+                leader = self._name_of(region.leader) if region.leader else ""
+                voters, lagging = self._names_of(region.voters), self._names_of(region.lagging)
+                found.append(SeenRegion(region.id, own, leader, voters, lagging))
             return [region for region in found if region.keys]
         return None
 
     async def count_regions(self) -> int | None:
-        """Ask PD for the number."""
-        with contextlib.suppress(*_NO_USE):
+        """Ask PD for the number of regions."""
+        with contextlib.suppress(*_QUERY_ERRORS):
             return int((await self._api.get("/regions/count"))["count"])
         return None
 
     async def pd_leader(self) -> str | None:
-        """Ask each member for its own view, so that none waits for a leader that has gone."""
+        """Ask each member for its own view, so that none waits for a dead leader."""
         views = await asyncio.gather(*map(self._leader_known_to, self._members.values()))
         votes = Counter(view for view in views if view is not None)
         if 2 * votes.total() <= len(views):
@@ -120,7 +122,7 @@ class TikvLookout:
         return next((name for name, count in votes.items() if 2 * count > len(views)), "")
 
     async def _leader_known_to(self, address: str) -> str | None:
-        with contextlib.suppress(*_NO_USE):
+        with contextlib.suppress(*_QUERY_ERRORS):
             url = self._access.url(address, "/pd/api/v1/leader")
             answer = await self._http.get(url, headers={"PD-Allow-follower-handle": "true"})
             urls = (answer.raise_for_status().json() or {}).get("client_urls")
@@ -129,7 +131,7 @@ class TikvLookout:
 
     async def stores(self) -> SeenStores | None:
         """Ask PD for the stores, and its scheduler for the evicted ones."""
-        with contextlib.suppress(*_NO_USE):
+        with contextlib.suppress(*_QUERY_ERRORS):
             states: dict[str, str] = {}
             scores: dict[str, int] = {}
             busy: list[str] = []
@@ -149,19 +151,19 @@ class TikvLookout:
     async def _evicted(self, scores: Mapping[str, int]) -> tuple[str, ...] | None:
         """Ask the scheduler. Before v8.5.5 its page never lists a store, and only its saved state does."""
         has_scheduler = False
-        with contextlib.suppress(*_NO_USE):
+        with contextlib.suppress(*_QUERY_ERRORS):
             page = await self._api.get(f"/scheduler-config/{_EVICTOR}/list")
             self._evictor = {name: page[name] for name in _OF_EVICTOR if name in page}
             has_scheduler = True
             if page["evict-stores"] is not None:
                 return self._evicted_in(page)
-        with contextlib.suppress(*_NO_USE):
+        with contextlib.suppress(*_QUERY_ERRORS):
             return self._evicted_in(await self._api.saved_scheduler(_EVICTOR))
         # Without the gateway of PD's etcd, only the score shows an eviction.
         return tuple(sorted(store for store in scores if scores[store] >= EVICTING_SCORE)) if has_scheduler else None
 
     def _evicted_in(self, state: Mapping[str, Any]) -> tuple[str, ...]:
-        return self._named({*(state.get("evict-stores") or ()), *(state.get("evicted-network-slow-stores") or ())})
+        return self._names_of({*(state.get("evict-stores") or ()), *(state.get("evicted-network-slow-stores") or ())})
 
     async def replica(self, group: int, node: str) -> ReplicaState | str:
         """Ask a store's status port, or the etcd within a member of PD."""
@@ -178,7 +180,7 @@ class TikvLookout:
             page = answer.raise_for_status().json()
             role = "leader" if page.get("leader") == page["header"]["member_id"] else "follower"
             term, committed, applied = (int(page[name]) for name in ("raftTerm", "raftIndex", "raftAppliedIndex"))
-        except _NO_USE as error:
+        except _QUERY_ERRORS as error:
             return printable(f"its etcd reveals no status ({type(error).__name__})")
         return ReplicaState(role, term, "", committed, committed, applied, epoch=(0, 0))
 
@@ -187,19 +189,19 @@ class TikvLookout:
         await self.stores()
         stores = await asyncio.gather(*map(self._configuration_at, self._status_urls.values()))
         pd: Table = {}
-        with contextlib.suppress(*_NO_USE):
+        with contextlib.suppress(*_QUERY_ERRORS):
             pd = dict(await self._api.get("/config"))
-        values = {key: [value_at(each, key) for each in stores] for key in _OF_STORES}
+        values = {key: [value_at(settings, key) for settings in stores] for key in _OF_STORES}
         values |= {f"pd.{key}": [pd.get(key)] for key in _OF_PD}
         values[f"pd.{_EVICTOR}.recovery-duration"] = [self._evictor.get("recovery-duration")]
         texts = {
-            key: sorted({printable(each, 40) for each in found if each is not None}) for key, found in values.items()
+            key: sorted({printable(value, 40) for value in found if value is not None}) for key, found in values.items()
         }
         timers = failover_timers(stores or [{}], pd, positive_number(pd, "replication.max-replicas", USUAL_REPLICAS))
         return timers, {key: either(found) for key, found in texts.items() if found}
 
     async def _configuration_at(self, url: str) -> Table:
-        with contextlib.suppress(*_NO_USE):
+        with contextlib.suppress(*_QUERY_ERRORS):
             answer = await self._http.get(f"{url}/config?full=true", timeout=3 * _CALL_S)
             return dict(answer.raise_for_status().json())
         return {}
@@ -223,5 +225,5 @@ class TikvLookout:
     def _name_of(self, store: int) -> str:
         return self._names.get(store, f"store {store}")
 
-    def _named(self, stores: Iterable[int]) -> tuple[str, ...]:
+    def _names_of(self, stores: Iterable[int]) -> tuple[str, ...]:
         return tuple(sorted(map(self._name_of, stores)))

@@ -30,20 +30,20 @@ from quorumquake.harness.core.leaks import HOLDINGS, Reading
 from quorumquake.harness.core.usage import Usage
 
 _PAGE_S: Final = 10.0
-_SEARCH_S: Final = 20.0  # for the ids of removed replicas
-_NAMED: Final = 5  # files or replicas in a reading
+_SEARCH_S: Final = 20.0  # the time limit for the search for removed replicas
+_MOST_NAMED: Final = 5  # the most files or replicas that a reading names
 _BUSY_LEVEL_0: Final = 4  # files; with many, a store postpones the deletion of ranges
-_OLD_SNAPSHOT_S: Final = 20  # it also keeps the ranges that a snapshot can read
+_OLD_SNAPSHOT_S: Final = 20  # a store also keeps the ranges that a snapshot can read
 
 # A series is the name of a gauge, and then the values of its labels.
 _GAUGES: Final = {
     leaks.SNAPSHOTS: ("tikv_engine_num_snapshots", "kv"),
     leaks.WAITING_LOCKS: ("tikv_lock_wait_queue_entries_gauge_vec", "waiters"),
-    leaks.COMMANDS: ("tikv_scheduler_contex_total",),  # so spelled
+    leaks.COMMANDS: ("tikv_scheduler_contex_total",),  # the typo is TiKV's
     leaks.FEED_CONNECTIONS: ("tikv_cdc_grpc_connection_count",),
     leaks.FEED_REGIONS: ("tikv_cdc_captured_region_total",),
     leaks.FEED_BYTES: ("tikv_cdc_sink_memory_bytes",),
-    leaks.REPLICAS: ("tikv_raftstore_region_count", "region"),  # less those that PD lists
+    leaks.REPLICAS: ("tikv_raftstore_region_count", "region"),  # minus the replicas that PD lists
     leaks.RANGES: ("tikv_pending_delete_ranges_of_stale_peer",),
 }
 _OLDEST: Final = ("tikv_engine_oldest_snapshot_duration", "kv")
@@ -74,7 +74,7 @@ class StoreHoldings:
         api: a client of PD.
         hosts: the nodes by name; stores may join.
         name_at: returns the name of the store at ``HOST:PORT``.
-        settings: returns those of the stores.
+        settings: returns the settings of the stores.
         shares_machine: whether the stores are processes of this machine.
     """
 
@@ -90,7 +90,7 @@ class StoreHoldings:
         self._api = api
         self._hosts = hosts
         self._name_at = name_at
-        self._timers = functools.cache(lambda: longest_leak_timers(settings()))  # that builds the stores' files
+        self._timers = functools.cache(lambda: longest_leak_timers(settings()))  # lazy: ``settings`` is costly
         self._shares_machine = shares_machine
 
     def bounds_ms(self) -> dict[str, int]:
@@ -117,9 +117,9 @@ class StoreHoldings:
             idle = (await self._api.preloaded()).replicas
         except PdError:
             return []
-        digest = zlib.crc32(repr([*((each.id, each.epoch) for each in regions), *idle.items()]).encode())
-        stores = [self._store(each, regions, idle) for each in infos if each.state == "Up" and each.status_address]
-        highest = max((each.id for each in regions), default=0)
+        digest = zlib.crc32(repr([*((region.id, region.epoch) for region in regions), *idle.items()]).encode())
+        stores = [self._store(info, regions, idle) for info in infos if info.state == "Up" and info.status_address]
+        highest = max((region.id for region in regions), default=0)
         async with self._api.access.http_client(_PAGE_S) as client:
 
             async def read_one(store: _Store) -> Reading:
@@ -128,11 +128,11 @@ class StoreHoldings:
                     reading.named[leaks.REPLICAS] = await _removed_replicas(client, store, highest, surplus)
                 return reading
 
-            return await asyncio.gather(*(read_one(each) for each in stores if nodes is None or each.node in nodes))
+            return await asyncio.gather(*(read_one(store) for store in stores if nodes is None or store.node in nodes))
 
     def _store(self, info: StoreInfo, regions: Sequence[PdRegion], idle: Mapping[int, int]) -> _Store:
         url = self._api.access.url(reachable_status_address(info.address, info.status_address), "")
-        epochs = {each.id: each.epoch for each in regions if info.id in each.stores}
+        epochs = {region.id: region.epoch for region in regions if info.id in region.stores}
         return _Store(self._name_at(info.address), url, epochs, info.version, idle.get(info.id, 0))
 
     async def _pid_of(self, node: str) -> int:
@@ -150,9 +150,9 @@ class StoreHoldings:
             except OSError:
                 reading.unseen[holding] = "its files need root, and a Docker engine on this machine"
                 continue
-            names = sorted([each async for each in self._obsolete(client, store, files)])
+            names = sorted([name async for name in self._obsolete(client, store, files)])
             reading.held[holding] = len(names)
-            reading.named.update({holding: names[:_NAMED]} if names else {})
+            reading.named.update({holding: names[:_MOST_NAMED]} if names else {})
         return reading
 
     async def _obsolete(self, client: httpx.AsyncClient, store: _Store, files: Sequence[Path]) -> AsyncIterator[str]:
@@ -210,7 +210,7 @@ async def _removed_replicas(client: httpx.AsyncClient, store: _Store, highest: i
         async with asyncio.timeout(_SEARCH_S):
             # A region that has merged away may have had a higher id than all that are left.
             for region in (*range(highest, 0, -1), *range(highest + 1, 2 * highest)):
-                if len(found) >= min(surplus, _NAMED):
+                if len(found) >= min(surplus, _MOST_NAMED):
                     break
                 state = None if region in store.epochs else await read_replica_state(client, store.url, region, str)
                 if state is not None and not isinstance(state, Answer):

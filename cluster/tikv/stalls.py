@@ -38,7 +38,7 @@ class ProbedCluster(NamedTuple):
     """What the probes must know of a cluster.
 
     Attributes:
-        pd_addresses: returns those of the current members.
+        pd_addresses: returns the addresses of PD's current members.
         name_at: returns the name of the node at ``HOST:PORT``, or else that address.
         is_ours: whether the probes may scan all records and give orders. A scan that meets a shared lock of another
             program would end the store.
@@ -83,7 +83,7 @@ class TikvProbes:
 
         async def read() -> dict[str, Any]:
             api = self._api()
-            self._note_stores(StoreView(each.id, each.address, each.status_address) for each in await api.stores())
+            self._note_stores(StoreView(store.id, store.address, store.status_address) for store in await api.stores())
             return {"cluster_id": await api.cluster_id(), "prefix": await api.key_prefix()}
 
         if not (setup := await until_pd(read, bool, _START_S)):
@@ -199,7 +199,7 @@ class TikvProbes:
         return SafeTs(reply.ts, reply.silent_ms, reply.is_paused)
 
     async def replica(self, route: Route, store: str) -> ReplicaState | Answer:
-        """Read the state of a replica from the status port, of which ``ping`` says nothing."""
+        """Read the state of a replica from the status port, which ``ping`` does not test."""
         known = self._stores.get(store)
         if known is None or not known.status_address:
             return Answer("unsupported", "PD knows no status port of the store")
@@ -252,7 +252,7 @@ class TikvProbes:
 
     def _route_of(self, region: RegionView) -> Route:
         peers = {self._name_of(store): peer for store, peer in region.peers.items()}
-        voters = tuple(tuple(sorted(map(self._name_of, each))) for each in region.voters)
+        voters = tuple(tuple(sorted(map(self._name_of, group))) for group in region.voters)
         leader = self._name_of(region.leader)
         witnesses = tuple(map(self._name_of, region.witnesses))
         return Route(region.id, region.start, region.end, region.epoch, leader, peers, voters, region.lags, witnesses)

@@ -95,7 +95,7 @@ class ClusterWithAbilities(ContainerCluster):
             *parts,
             self._threads,
             StoreSettings(self.servers, self.layout.options.version),
-            self.disks and DamagedStores(self, self.disks.of, self._logs.read, self._furnish),
+            self.disks and DamagedStores(self, self.disks.of, self._logs.read, self._write_files),
             self.relay,
             PdOrders(self.api, self.servers.name_at),
             self._outages,

@@ -54,7 +54,7 @@ class DockerCluster(ClusterWithAbilities):
     """
 
     name = "docker"
-    image_advice = "choose others with --pd-image, --kv-image and --version"  # if an image is missing
+    image_advice = "choose others with --pd-image, --kv-image and --version"  # the hint if an image is missing
 
     def __init__(
         self,
@@ -129,7 +129,7 @@ class DockerCluster(ClusterWithAbilities):
                 yield
             finally:
                 self._runner = None
-                runner.run(self._leave())
+                runner.run(self._stop_now())
 
     def _remove_leftovers(self) -> None:
         """Remove what a thread has created after an interruption. Call it when the loop and its threads have ended."""
@@ -243,9 +243,9 @@ class DockerCluster(ClusterWithAbilities):
             await (self.zoned.end() if self.zoned else self.delays.end())
         finally:
             if self._runner is None:
-                await self._leave()
+                await self._stop_now()
 
-    async def _leave(self) -> None:
+    async def _stop_now(self) -> None:
         if self._origin == "for a run":
             await self.undo_start()
         await self.close()

@@ -120,7 +120,7 @@ class ContainerCluster(TikvCluster):
         size = disk_size(host.role, config, self.preloader.preload.size)
         await host.create(CONFIG, config, size, partial(self._environment, host))
         self._counters.expect(host)
-        await self._furnish(host.name)
+        await self._write_files(host.name)
 
     async def _environment(self, host: DockerHost) -> Mapping[str, str]:
         variables = self._counters.environment(host)
@@ -128,7 +128,7 @@ class ContainerCluster(TikvCluster):
             variables |= await self.relay.add_store_proxy(host, [pd.address for pd in self.layout.pds])
         return variables
 
-    async def _furnish(self, node: str) -> None:
+    async def _write_files(self, node: str) -> None:
         """Give a server without data the files that its configuration names."""
         host = self.hosts[node]
         for path, content in self.setup.of_node(node).files(host.role).items():
@@ -139,7 +139,7 @@ class ContainerCluster(TikvCluster):
         spec = self.layout.new_store(node)
         first = self.layout.image("tikv")
         images = [host.image for host in self.hosts.values() if host.role == "tikv"]
-        host = self._host(spec, first if first in images else images[0])  # PD refuses one older than all others
+        host = self._host(spec, first if first in images else images[0])  # PD refuses a store older than all others
         self.hosts[node] = host
         self.servers.add(host)
         self.layout = msgspec.structs.replace(self.layout, nodes=(*self.layout.nodes, spec))
@@ -171,7 +171,7 @@ class ContainerCluster(TikvCluster):
         self._counters.expect(host)
         self.servers.exits.note_replacement(node)
         await host.write_file(CONFIG, self.setup.config_of_node(node, host.role))
-        await self._furnish(node)
+        await self._write_files(node)
 
     async def save_logs(self, folder: Path, *, whole: bool = False) -> None:
         """Write ``NODE.log`` for each node since ``start``, and for each store that has left. Skips missing logs.

@@ -42,7 +42,7 @@ def find_changed_code(diff: Diff, image: str) -> ChangedCode:
         if not program.section(MAP_SECTION):
             return ChangedCode(image, why_unmeasured="the build has no coverage counters")
         samples = files_written_by(image, [PROGRAMS["tikv"], "--version"], _VARIABLES, FOLDER)
-        name, sample = max(samples.items(), key=lambda each: len(each[1]), default=("", b""))
+        name, sample = max(samples.items(), key=lambda pair: len(pair[1]), default=("", b""))
         try:
             found = CoverageMap(program.section, sample) if sample else None
             if found is None or not any(sample[found.counters_at : found.counters_at + 8 * found.counters]):
@@ -74,7 +74,8 @@ class StoreCounters:
     """The counters of one cluster, whose stores have this image. Outside ``counting``, it does nothing."""
 
     def __init__(self, image: str) -> None:
-        self._round = each if (each := _round.get()) and each[0].image == image else None
+        current = _round.get()
+        self._round = current if current and current[0].image == image else None
         self._expected: set[str] = set()
 
     def environment(self, host: DockerHost) -> dict[str, str]:
@@ -96,7 +97,7 @@ class StoreCounters:
         code, counts = self._round
         assert code.file is not None
         self._expected.remove(host.name)
-        with contextlib.suppress(Exception):  # it stays lost, and the cluster must still be removed
+        with contextlib.suppress(Exception):  # the counters stay lost, and the cluster must still be removed
             await host.order("kill")  # counts are differences of counters, which must stand still
             async with host.disk.unhindered() if host.disk else contextlib.nullcontext():
                 try:

@@ -30,10 +30,10 @@ class RuinedCluster:
     def __init__(self, cluster: DockerCluster) -> None:
         self._cluster = cluster
         self._servers = cluster.servers
-        self._left = cluster.layout  # without the nodes that are given up
+        self._remaining = cluster.layout  # without the nodes that are given up
 
     async def unplug(self, nodes: Sequence[str]) -> Evidence:
-        """Take these nodes off the network. What their sockets still hold never arrives."""
+        """Take these nodes off the network. The data in their send buffers is lost."""
         results = await all_of(self._cluster.hosts[node].run(_UNPLUG) for node in nodes)
         failed = [f"{node}: {result.complaint}" for node, result in zip(nodes, results, strict=True) if result.status]
         return Evidence(not failed, {"unplugged": len(nodes) - len(failed)} | ({"failed": failed} if failed else {}))
@@ -41,24 +41,30 @@ class RuinedCluster:
     async def kill(self, nodes: Sequence[str]) -> Evidence:
         """Send SIGKILL to these servers at once."""
         results = await all_of(map(self._servers.kill, nodes))
-        return Evidence(all(each.verified for each in results), {"dead": sum(each.verified for each in results)})
+        return Evidence(
+            all(result.verified for result in results), {"dead": sum(result.verified for result in results)}
+        )
 
     async def start(self, nodes: Sequence[str]) -> Evidence:
         """Start these servers from their disks, and wait until they accept connections."""
         results = await all_of(map(self._servers.start, nodes))
-        return Evidence(all(each.verified for each in results), {"running": sum(each.verified for each in results)})
+        return Evidence(
+            all(result.verified for result in results), {"running": sum(result.verified for result in results)}
+        )
 
     def give_up(self, nodes: Sequence[str]) -> None:
         """Stop asking these nodes. New clients and restarted servers get only the other members of PD."""
-        self._left = replace(self._left, nodes=tuple(node for node in self._left.nodes if node.name not in nodes))
-        self._cluster.pd_addresses = self._left.pd_addresses
-        self._cluster.api.ask_only(self._left.pd_addresses)
+        self._remaining = replace(
+            self._remaining, nodes=tuple(node for node in self._remaining.nodes if node.name not in nodes)
+        )
+        self._cluster.pd_addresses = self._remaining.pd_addresses
+        self._cluster.api.ask_only(self._remaining.pd_addresses)
 
     async def remove_given_up(self) -> None:
         """Remove the containers of the nodes that were given up, and keep their logs."""
         await self._servers.exits.look()  # an exit can be explained only while its container exists
-        left = {node.name for node in self._left.nodes}
-        for node in [name for name in self._cluster.hosts if name not in left]:
+        remaining = {node.name for node in self._remaining.nodes}
+        for node in [name for name in self._cluster.hosts if name not in remaining]:
             await self._cluster.remove_host(node)
 
     async def stored_state(self, member: str) -> str:
@@ -72,18 +78,18 @@ class RuinedCluster:
         """Kill these servers, and start them from their disks with these further flags. Wait until PD has a leader."""
         await self.kill(nodes)
         await self._servers.exits.look()
-        specs = [node for node in self._left.nodes if node.name in nodes]
+        specs = [node for node in self._remaining.nodes if node.name in nodes]
         image_of = {name: host.image for name, host in self._cluster.hosts.items()}
         await all_of(
-            self._cluster.replace_host(node.name, image_of[node.name], [*self._left.command(node), *flags])
+            self._cluster.replace_host(node.name, image_of[node.name], [*self._remaining.command(node), *flags])
             for node in specs
         )
         await all_of(self._servers[node].order("start") for node in nodes)
-        await wait_for_leader(self._cluster.api, self._left.pd_addresses, self._servers.watch)
+        await wait_for_leader(self._cluster.api, self._remaining.pd_addresses, self._servers.watch)
 
     async def start_anew(self, split_keys: Sequence[bytes]) -> None:
         """Replace all dead servers by empty ones, which form a new cluster with regions at these keys."""
-        cluster, layout = self._cluster, self._left
+        cluster, layout = self._cluster, self._remaining
         await all_of(cluster.renew_host(node.name, layout.command(node)) for node in layout.nodes)
         ready = partial(wait_until_ready, cluster.api, len(self._servers.of("tikv")), self._servers.watch)
         await self._servers.start_all("pd")

@@ -27,7 +27,7 @@ async def name_images(names: Mapping[str, str], binaries: Mapping[str, Path], ve
 
 
 async def make_images(names: Mapping[str, str], binaries: Mapping[str, Path], version: str, on_step: OnStep) -> str:
-    """Give each of these names an image, and return their common tag. A role without a binary gets ``version``.
+    """Build an image for each name, and return their common tag. A role without a binary gets ``version``.
 
     The tag names no release, so only the versions that the servers report count.
 
@@ -39,7 +39,7 @@ async def make_images(names: Mapping[str, str], binaries: Mapping[str, Path], ve
     released = {role: f"{name}:{version}" for role, name in names.items() if role not in built}
     with closing(Engine()) as engine:
         await ensure_images(engine, list(released.values()), "choose another --version, or give both binaries")
-        contents = [*map(digest_of, built.values()), *[await image_id(engine, each) for each in released.values()]]
+        contents = [*map(digest_of, built.values()), *[await image_id(engine, image) for image in released.values()]]
         tag = LOCAL_TAG + hashlib.sha256(" ".join(contents).encode()).hexdigest()[:12]
         hold_tag(tag)
         for role, name in names.items():

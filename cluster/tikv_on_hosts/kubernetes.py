@@ -30,16 +30,16 @@ from quorumquake.cluster.tikv_on_hosts.cluster import ClusterWithHosts
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 
-_LOOK_S: Final = 5.0
+_POLL_S: Final = 5.0
 _ROLES: Final = ("pd", "tikv")
 _V1: Final = "app.kubernetes.io/managed-by=tidb-operator,app.kubernetes.io/component="
 _V2: Final = "pingcap.com/managed-by=tidb-operator,pingcap.com/component="
 
-DOWN_S: Final = 120.0  # of any node without a gap, before the run ends
-REST_S: Final = 60.0  # of health, which the Operator is sure to see
-SPARED_S: Final = 90.0  # since a member's first outage without such a rest, before it gets no more faults
-UNRESTED_S: Final = SPARED_S + DOWN_S  # the same, before the run ends
-PD: Final = "PD"  # is down if no member answers, so that the Operator sees none as healthy
+DOWN_S: Final = 120.0  # the run ends if any node is down for this long without a break
+REST_S: Final = 60.0  # the Operator is sure to see a member that stays healthy for this long
+SPARED_S: Final = 90.0  # a member gets no more faults this long after an outage that no such rest has followed
+UNRESTED_S: Final = SPARED_S + DOWN_S  # the run ends this long after such an outage
+PD: Final = "PD"  # counts as down if no member answers, so that the Operator sees none as healthy
 
 
 class _Pods(HostsFile, frozen=True):
@@ -108,7 +108,7 @@ class KubernetesCluster(ClusterWithHosts):
         nodes: Any = self.hosts_file.nodes
         for name, node in nodes.items():
             own = f"{node.advertised.removesuffix('.svc')}."
-            known = [each for each in servers if each.role == node.role and f"{each.address}.".startswith(own)]
+            known = [server for server in servers if server.role == node.role and f"{server.address}.".startswith(own)]
             if not known:
                 raise UsageError(f"the pod {name} has the labels of {self.cluster_name}, but PD does not know it")
             nodes[name] = replace(node, advertised=known[0].address)
@@ -125,19 +125,20 @@ class KubernetesCluster(ClusterWithHosts):
     async def _watch_health(self) -> None:
         """Raise the alarm when a node has been down for too long, whether by a fault or not."""
         while not self.alarm:
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
             if reason := self._down_times.note(await self._down(), time.monotonic()):
                 self.alarm = f"{reason}, so the run has ended all faults: look after it now"
         self._pod_nodes.servers.given_up = True
 
     async def _down(self) -> list[str]:
-        """Return the nodes that do not run, or that PD misses: this is what the Operator goes by."""
+        """Return the nodes that do not run, or that PD reports as down. The Operator uses the same criteria."""
         assert self._api is not None
         down = [name for name, host in self._pod_nodes.pods.items() if not host.serves]
         with contextlib.suppress(Exception):  # the watch must go on
-            async with asyncio.timeout(3 * _LOOK_S):
-                down += [each.name.partition(".")[0] for each in await self._api.members() if not each.healthy]
-                return down + [self._api.name_at(s.address) for s in await self._api.stores() if s.state != "Up"]
+            async with asyncio.timeout(3 * _POLL_S):
+                down += [member.name.partition(".")[0] for member in await self._api.members() if not member.healthy]
+                stores = await self._api.stores()
+                return down + [self._api.name_at(store.address) for store in stores if store.state != "Up"]
         return [*down, PD]
 
     async def stop(self) -> None:
@@ -164,7 +165,7 @@ async def _find_pods(space: Namespace, name: str) -> list[Pod]:
         found = []
         for role in _ROLES:
             selector = f"{labels}{role}{more}"
-            found += [Pod(each, role, selector) for each in await space.find("pods", labelSelector=selector)]
+            found += [Pod(item, role, selector) for item in await space.find("pods", labelSelector=selector)]
         return [pod for pod in found if pod.container]
 
     try:
@@ -218,7 +219,7 @@ class DownTimes:
     def __init__(self, members: Collection[str]) -> None:
         self._members = members
         self._down_since: dict[str, float] = {}
-        self._unrested: dict[str, tuple[float, float]] = {}  # when a member was down first, and last
+        self._unrested: dict[str, tuple[float, float]] = {}  # the first and last time that a member was down
 
     def note(self, down: Collection[str], now: float) -> str:
         """Take note of the nodes that are down now; return why the run must end, or an empty text."""

@@ -1,4 +1,4 @@
-// Package audit keeps a ledger of what has passed the tap, and accuses a library that breaks a rule of Percolator.
+// Package audit records the requests that pass the tap, and reports a library that breaks a rule of Percolator.
 package audit
 
 import (

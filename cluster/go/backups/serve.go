@@ -1,5 +1,5 @@
 // Package backups coordinates TiKV's log backup, backups, restores and ingests, as BR and TiDB do. It judges nothing.
-// Its ingests also preload a cluster, and a drill recovers from disasters with it.
+// The harness also uses it to preload a cluster, and to recover from the disasters of a drill.
 //
 // It reads one request in JSON from each line, carries them out at the same time, and writes each reply on a line.
 // cluster/tikv/clients/client_go/backups.py is the other end.

@@ -1,4 +1,4 @@
-// Package faults delays, loses and holds single requests to the stores (docs/reference/requests.md).
+// Package faults delays, drops and holds single requests to the stores (docs/reference/requests.md).
 package faults
 
 import (

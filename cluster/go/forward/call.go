@@ -1,4 +1,4 @@
-// Package forward passes gRPC calls on with their frames as they are. The relay and the tap are built on it.
+// Package forward forwards gRPC calls without decoding their frames. The relay and the tap are built on it.
 package forward
 
 import (

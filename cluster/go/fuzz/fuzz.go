@@ -1,4 +1,4 @@
-// Package fuzz serves `quorumquake fuzz`: it gives each program to package steps, and adds a witness to its commits.
+// Package fuzz serves `quorumquake fuzz`: it gives each program to package steps, and watches its commits (witness).
 package fuzz
 
 import (

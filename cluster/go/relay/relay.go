@@ -1,4 +1,4 @@
-// Package relay stands between the stores of a cluster, records their messages, and loses or holds single ones.
+// Package relay is a proxy between the stores. It records their Raft messages, and drops or delays single ones.
 //
 // Each store takes the relay for its HTTP proxy, so all its gRPC calls to other stores arrive here. The harness
 // (cluster/tikv/faults/raft_relay.py) makes every socket inside the network of the sending store. So partitions and

@@ -1,4 +1,4 @@
-// Package rpc says what a request to TiKV is about, and what its answer proves. It has no state.
+// Package rpc classifies a request to TiKV, and says what its answer proves. It has no state.
 package rpc
 
 import (

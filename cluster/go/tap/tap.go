@@ -1,4 +1,4 @@
-// Package tap stands between the driver of another library and the cluster. It injects the faults of single requests,
+// Package tap is a proxy between another library's driver and the cluster. It injects the faults of single requests,
 // and shows package audit what the library really sends and receives. The harness asks it from
 // cluster/tikv/clients/tap.
 package tap

@@ -1,7 +1,7 @@
 // Package transcript records the messages between stores (docs/reference/message-record.md).
 //
 // The relay only queues the bytes of each message, with a number and the time. One goroutine decodes and writes them.
-// A message that is dropped on this way leaves a hole in the numbers, which the reader detects.
+// A message that is dropped from the queue leaves a gap in the numbers, which the reader detects.
 package transcript
 
 import (

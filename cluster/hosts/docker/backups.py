@@ -21,11 +21,11 @@ from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.slow_opens import SlowOpens
 from quorumquake.harness.core.errors import EnvironmentFailure
 
-_TOP: Final = "/backups"  # in a store's container
-_LINK: Final = f"{_TOP}/own/storage"
+_MOUNT_POINT: Final = "/backups"  # in a store's container
+_LINK: Final = f"{_MOUNT_POINT}/own/storage"
 # Where the link leads, and the error that a new file then gets. Unlike permissions, these stop root too.
 _TARGETS: Final = {"": ("../files", 0), "unwritable": ("plain-file", errno.ENOTDIR), "full": ("../full", errno.ENOSPC)}
-_FULL: Final = {f"{_TOP}/full": "size=4k,nr_inodes=1,mode=777"}  # a tmpfs whose only inode is its root
+_FULL: Final = {f"{_MOUNT_POINT}/full": "size=4k,nr_inodes=1,mode=777"}  # a tmpfs whose only inode is its root
 
 
 class SharedBackupFolder:
@@ -33,7 +33,7 @@ class SharedBackupFolder:
 
     Args:
         state_of: returns the state of a store.
-        find_folder: returns where its files go. It may block.
+        find_folder: returns the path of the shared folder on this machine. It may block.
     """
 
     def __init__(self, state_of: Callable[[str], Awaitable[ServerState]], find_folder: Callable[[], Path]) -> None:
@@ -73,7 +73,10 @@ class SharedBackupFolder:
                 self._redirect(node, "")
         except OSError as error:
             raise EnvironmentFailure(f"cannot make the folder of the backups in {own}: {error.strerror}") from None
-        return [Mount(f"{_TOP}/own", str(own), "bind"), Mount(f"{_TOP}/files", str(self.paths.here), "bind")], _FULL
+        return [
+            Mount(f"{_MOUNT_POINT}/own", str(own), "bind"),
+            Mount(f"{_MOUNT_POINT}/files", str(self.paths.here), "bind"),
+        ], _FULL
 
     def _redirect(self, node: str, how: str) -> None:
         link = self._folder / node / "next"
@@ -81,7 +84,7 @@ class SharedBackupFolder:
         link.symlink_to(_TARGETS[how][0])
         link.replace(link.with_name("storage"))
 
-    async def _as_seen_by(self, node: str) -> Path | None:
+    async def _link_in_container(self, node: str) -> Path | None:
         """Return the link within the store's container; None if the store does not run."""
         pid = (await self._state_of(node)).pid
         return Path(f"/proc/{pid}/root{_LINK}") if pid else None
@@ -92,7 +95,7 @@ class SharedBackupFolder:
         A dead store needs no test write: it follows the new link when it starts again.
         """
         self._redirect(node, how)
-        link = await self._as_seen_by(node)
+        link = await self._link_in_container(node)
         number = await asyncio.to_thread(_try_write, link) if link else errno.ENOENT
         if number in (errno.ENOENT, errno.ESRCH):  # its process is gone
             return Evidence(verified=True, measured={"link": _TARGETS[how][0]})
@@ -102,7 +105,7 @@ class SharedBackupFolder:
         """Delay the store's mount of the folder; verified by the time of a test write."""
         if old := self._delays.pop(node, None):
             old.close()
-        if not delay_ms or (link := await self._as_seen_by(node)) is None:
+        if not delay_ms or (link := await self._link_in_container(node)) is None:
             return Evidence(verified=not delay_ms, measured={})
         files = link.parent.with_name("files")
         try:
@@ -121,7 +124,7 @@ class SharedBackupFolder:
 
 
 def _try_write(folder: Path) -> int:
-    """Create a file and remove it; return the number of the error, or 0."""
+    """Create a file and remove it; return the errno, or 0."""
     try:
         (folder / "test-write").open("wb").close()
         (folder / "test-write").unlink(missing_ok=True)

@@ -34,7 +34,7 @@ class DamagedStores:
 
     Args:
         disk_of: returns the disk of a node.
-        furnish: gives a store on an empty disk the files that it needs before its first start.
+        write_files: gives a store on an empty disk the files that it needs before its first start.
     """
 
     def __init__(
@@ -42,13 +42,13 @@ class DamagedStores:
         cluster: TikvCluster,
         disk_of: Callable[[str], NodeDisk],
         read_log: ReadLog,
-        furnish: Callable[[str], Awaitable[None]],
+        write_files: Callable[[str], Awaitable[None]],
     ) -> None:
         self._api = cluster.api
         self._servers = cluster.servers
         self._disk_of = disk_of
         self._read_log = read_log
-        self._furnish = furnish
+        self._write_files = write_files
         self._victim: _Victim | None = None
 
     async def damage_files(self, node: str, damage: Damage) -> Evidence:
@@ -57,7 +57,7 @@ class DamagedStores:
         Raises:
             EnvironmentFailure: the cluster could not bear the loss of the store, or the store has no such file.
         """
-        if reason := await self._why_unbearable():
+        if reason := await self._why_unrecoverable():
             raise EnvironmentFailure(f"no store may be damaged now: {reason}")
         disk = self._disk_of(node)
         await self._kill(node)
@@ -76,8 +76,8 @@ class DamagedStores:
         await self._servers[node].order("start")
         return Evidence(verified=True, measured=victim.measured)
 
-    async def _why_unbearable(self) -> str:
-        """Return why the cluster might not recover from losing one more store for good; empty if it must."""
+    async def _why_unrecoverable(self) -> str:
+        """Return why the cluster might not recover from losing one more store for good; empty if it will."""
         if self._victim:
             return f"{self._victim.node} is not replaced yet"
         await self._servers.watch()
@@ -114,7 +114,7 @@ class DamagedStores:
         disk = self._disk_of(node)
         async with disk.unhindered():
             await disk.call(disk.files.wipe)
-            await self._furnish(node)
+            await self._write_files(node)
         self._servers.exits.note_replacement(node)
         self._victim = None
         self._servers.in_doubt.add(node)

@@ -86,7 +86,7 @@ class StoreFailpoints:
             if all(errors):
                 raise EnvironmentFailure("; ".join(errors))
             return Evidence(True, {"set_on": [node for node, error in zip(nodes, errors, strict=True) if not error]})
-        await all_of(self._remove(node, {actions_of(each, node) for each in points}.__contains__) for node in nodes)
+        await all_of(self._remove(node, {actions_of(point, node) for point in points}.__contains__) for node in nodes)
         if key not in self._since:  # another process has set them
             return Evidence(verified=True)
         if any(point.action == "panic" for point in points):  # the next fault expects a store that runs
@@ -135,7 +135,7 @@ class StoreFailpoints:
 
     async def _find_fired(self, node: str, points: Sequence[Failpoint], since_ns: int) -> list[str]:
         log = await self._read_log(node, since_ns)
-        return [each.name for each in points if failpoint_message(each.action, each.name, node).encode() in log]
+        return [point.name for point in points if failpoint_message(point.action, point.name, node).encode() in log]
 
     async def _list(self, node: str) -> dict[str, str] | None:
         """Return a store's failpoint actions by name; None if it is gone, dead, starting, or built without them."""

@@ -41,7 +41,7 @@ class DamagedFile(msgspec.Struct, frozen=True):
 
 
 def find_files(disk: LoopDisk, sort: FileSort) -> list[Path]:
-    """Return the files of a sort that have content. In each folder, the oldest comes first."""
+    """Return the files of one kind that are not empty. In each folder, the oldest comes first."""
     paths = (Path(folder, name) for folder, _, names in os.walk(disk.data) for name in names)
     named = (path for path in paths if _NAMES[sort].fullmatch(path.name))
     return sorted(path for path in named if not path.is_symlink() and path.is_file() and path.stat().st_size)
@@ -82,7 +82,7 @@ def _data_size(content: bytes) -> int:
 
 
 def _tear(disk: LoopDisk, paths: list[Path], draw: random.Random) -> list[DamagedFile]:
-    """Cut the power, and give each log a part of what it has lost. So the kernel decides what was never synced."""
+    """Simulate torn writes: cut the power, then write a part of the unsynced data back to each log."""
     written = {path: _read(disk, path) for path in paths}
     disk.lose_power()
     found = []

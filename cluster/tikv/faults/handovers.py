@@ -1,4 +1,4 @@
-"""Says which stores have a region, and hands it over to a store that the caller has chosen before."""
+"""Reports which stores have replicas of a region, and transfers its leadership to a chosen store."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ class Handovers:
 
     async def place_of(self, key: bytes) -> Place | None:
         """Return the leader, followers and possible new stores of a key's region; None if it has no leader."""
-        stores = {each.id: each for each in await self._api.stores() if each.state == "Up"}
+        stores = {info.id: info for info in await self._api.stores() if info.state == "Up"}
         moving = await self._api.moving_regions()
         regions = await self._api.regions()
-        at = next((i for i, each in enumerate(regions) if each.contains(self._api.encode(key))), None)
+        at = next((i for i, other in enumerate(regions) if other.contains(self._api.encode(key))), None)
         if at is None or regions[at].leader not in stores:
             return None
         region = regions[at]
-        names = {number: self._name_at(each.address) for number, each in stores.items()}
-        ready = {number: each for number, each in stores.items() if not each.is_busy}
-        followers = [each for each in region.leader_candidates if each in ready]
+        names = {number: self._name_at(info.address) for number, info in stores.items()}
+        ready = {number: info for number, info in stores.items() if not info.is_busy}
+        followers = [store_id for store_id in region.leader_candidates if store_id in ready]
         replicas = region.on(stores.values())
-        takers = [each for each in ready.values() if any(each.can_take(stores[one], replicas) for one in followers)]
+        takers = [info for info in ready.values() if any(info.can_take(stores[peer], replicas) for peer in followers)]
         neighbour = regions[at - 1 if at else min(1, len(regions) - 1)]
         is_beside = neighbour is not region and set(neighbour.stores) == set(region.stores)
         # PD refuses to merge regions that are unhealthy or moving.
@@ -44,11 +44,11 @@ class Handovers:
         return Place(
             region.id,
             names[region.leader],
-            [names[each] for each in followers],
-            [names[each.id] for each in takers if each.id not in region.stores],
+            [names[store_id] for store_id in followers],
+            [names[info.id] for info in takers if info.id not in region.stores],
             names.get(neighbour.leader, "") if merges_at_once else "",
-            {names[each.id]: each.address for each in stores.values()},
-            {name: [each.id for each in regions if each.leader == number] for number, name in names.items()},
+            {names[info.id]: info.address for info in stores.values()},
+            {name: [other.id for other in regions if other.leader == number] for number, name in names.items()},
             is_moving=region.id in moving or len(region.voters) < len(region.stores),
         )
 
@@ -59,18 +59,18 @@ class Handovers:
         one order for a region, so this cancels any other: a hand-over has only a moment, and ``churn`` orders again
         soon.
         """
-        stores = {each.id: each for each in await self._api.stores()}
+        stores = {info.id: info for info in await self._api.stores()}
         region = await self._api.region_of(key)
-        next_leader = next((each for each in stores.values() if self._name_at(each.address) == store), None)
+        next_leader = next((info for info in stores.values() if self._name_at(info.address) == store), None)
         if region is None or next_leader is None:
             raise PdError(f"PD does not know the region, or {store}")
         if region.id in await self._api.moving_regions():
             await self._api.withdraw(region.id)
         if is_new := next_leader.id not in region.stores:
             replicas = region.on(stores.values())
-            leaving = next((each for each in replicas if next_leader.can_take(each, replicas)), replicas[0]).id
+            leaving = next((replica for replica in replicas if next_leader.can_take(replica, replicas)), replicas[0]).id
             await self._api.transfer_region(
-                region.id, next_leader.id, [each for each in region.stores if each != leaving]
+                region.id, next_leader.id, [store_id for store_id in region.stores if store_id != leaving]
             )
         else:
             await self._api.transfer_leader(region.id, next_leader.id)

@@ -65,7 +65,7 @@ class StoreSettings:
 async def _change(
     client: httpx.AsyncClient, url: str, settings: Mapping[str, SettingValue], originals: dict[str, Any]
 ) -> Evidence:
-    """Carry the change out. ``originals`` gets each old value first, because an answer may be lost."""
+    """Apply the change. ``originals`` gets each old value first, because an answer may be lost."""
 
     async def read() -> dict[str, Any]:
         table = (await client.get(url, params={"full": "true"})).raise_for_status().json()

@@ -2,7 +2,7 @@
 
 The relay is one child process of the harness. It gets all its sockets from here, made inside the networks of the
 stores. A store finds it by gRPC's environment variables for a proxy. No packet is redirected, so the probes of
-other faults pass the relay by, and nothing is left to undo if the harness dies.
+other faults bypass the relay, and nothing is left to undo if the harness dies.
 """
 
 from __future__ import annotations
@@ -106,11 +106,11 @@ class RaftRelay:
     def forget_store(self, name: str) -> None:
         """Make no more connections from or to a store that leaves the cluster."""
         self._stores.pop(name, None)
-        for each in self._spare.pop(name, ()):
-            each.close()
+        for spare in self._spare.pop(name, ()):
+            spare.close()
 
     async def add_raft_rule(self, rule: RaftRule) -> None:
-        """Put a rule in force. Raises EnvironmentFailure."""
+        """Activate a rule. Raises EnvironmentFailure."""
         await self._ask("add", rule=rule)
 
     async def raft_tally(self, rule: RaftRule) -> RaftTally:
@@ -185,7 +185,9 @@ class RaftRelay:
 
     def _send(self, order: dict[str, Any], sockets: Sequence[socket.socket]) -> None:
         try:
-            socket.send_fds(self._control, [msgspec.json.encode(order)], [each.fileno() for each in sockets])
+            socket.send_fds(
+                self._control, [msgspec.json.encode(order)], [connection.fileno() for connection in sockets]
+            )
         except ConnectionError:
             self._fail("has ended")
         except OSError as error:
@@ -211,7 +213,7 @@ class RaftRelay:
             self._answers[said.number].set_result(said.tally)
 
     def _fail(self, what: str) -> None:
-        """Record the first reason why the relay does not work, and wake all who wait for its answers."""
+        """Record the first reason why the relay does not work, and wake all tasks that wait for it."""
         if self.failure:
             return
         asyncio.get_running_loop().remove_reader(self._control)

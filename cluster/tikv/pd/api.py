@@ -45,7 +45,7 @@ class PdRegion(msgspec.Struct, frozen=True):
         stores: ids of the stores with a replica.
         leader: id of the store that leads, 0 if PD knows none.
         healthy: it has a leader, and no replica is down or behind.
-        voters: ids of those whose replica counts: a new one is a learner until it has all data.
+        voters: ids of the stores whose replica votes; a new replica is a learner until it has all data.
         epoch: grows with every split, merge and change of replicas, for each key.
         lagging: ids of the stores whose replicas are down or behind.
     """
@@ -70,7 +70,7 @@ class PdRegion(msgspec.Struct, frozen=True):
         return self.start <= encoded and (not self.end or encoded < self.end)
 
     def on(self, stores: Iterable[StoreInfo]) -> list[StoreInfo]:
-        """Return those of the stores that have a replica: by their ids, but the leader last."""
+        """Return the stores that have a replica of this region, sorted by id, but with the leader last."""
         holders = (store for store in stores if store.id in self.stores)
         return sorted(holders, key=lambda store: (store.id == self.leader, store.id))
 
@@ -104,7 +104,7 @@ class StoreInfo(msgspec.Struct, frozen=True):
 
     def gain(self, source: StoreInfo, replicas: Sequence[StoreInfo]) -> int:
         """Return how much farther apart the ``replicas`` of a region are if the one on ``source`` moves here."""
-        others = [each.location for each in replicas if each.id != source.id]
+        others = [replica.location for replica in replicas if replica.id != source.id]
         return distance(self.location, others) - distance(source.location, others)
 
 
@@ -179,7 +179,7 @@ class PdApi:
             raise PdError(f"the id of the keyspace {self.access.keyspace} is not known yet")
         return key if self.access.raw and not self._key_prefix else encode_key(self._key_prefix + key)
 
-    # Questions.
+    # Queries.
 
     async def keyspace(self) -> dict[str, Any]:
         """Return ``id`` and ``state`` of the keyspace."""
@@ -254,13 +254,13 @@ class PdApi:
         return sorted((region_from(entry) for entry in found.get("regions") or ()), key=lambda region: region.start)
 
     async def preloaded(self) -> Preloaded:
-        """Let PD count what ``regions`` leaves out."""
+        """Count the leaders and replicas of the preloaded regions, which ``regions`` leaves out."""
         if not self.access.has_preload:
             return Preloaded()
         await self.key_prefix()
         found = await self._ask("GET", f"/stats/region?start_key={quote(self.encode(self.access.end_key), safe='')}")
         tables = (found.get(name) or {} for name in ("store_leader_count", "store_peer_count"))
-        return Preloaded(*({int(store): number for store, number in sorted(each.items())} for each in tables))
+        return Preloaded(*({int(store): number for store, number in sorted(table.items())} for table in tables))
 
     async def regions_and_neighbours(self) -> list[PdRegion]:
         """Return all regions. A subclass that limits ``regions`` to a key range includes the adjacent ones here."""
@@ -271,7 +271,7 @@ class PdApi:
         return self.region_among(await self.regions(), key)
 
     def region_among(self, regions: Sequence[PdRegion], key: bytes) -> PdRegion | None:
-        """Return the one of these regions that has a key."""
+        """Return the region among these that contains a key."""
         return next((region for region in regions if region.contains(self.encode(key))), None)
 
     async def replicas(self) -> int:
@@ -282,26 +282,28 @@ class PdApi:
         """Return the free bytes and the size of the disk of each store that is too full to get a replica."""
         ratio = (await self._ask("GET", "/config/schedule")).get("low-space-ratio", 1)
         found = [entry.get("status", {}) for entry in (await self._ask("GET", "/stores")).get("stores") or ()]
-        disks = [(parse_size(each.get("available")) or 0, parse_size(each.get("capacity")) or 0) for each in found]
+        disks = [
+            (parse_size(status.get("available")) or 0, parse_size(status.get("capacity")) or 0) for status in found
+        ]
         return [disk for disk in disks if is_low_space(*disk, ratio)]
 
     async def highest_slow_score(self) -> int:
-        """Return how slow the slowest store thinks it is: 1 for not at all, and 100 if PD should evict it."""
+        """Return the highest slow score of any store: 1 for a healthy one, and 100 if PD should evict it."""
         found = (await self._ask("GET", "/stores")).get("stores") or ()
         return max([1, *(entry.get("status", {}).get("slow_score") or 1 for entry in found)])
 
     async def members(self) -> list[MemberInfo]:
         """Return all members of PD."""
         found = await self._ask("GET", "/members")
-        healthy = {each["name"] for each in await self._ask("GET", "/health") or () if each.get("health")}
+        healthy = {member["name"] for member in await self._ask("GET", "/health") or () if member.get("health")}
         return [
-            MemberInfo(each["name"], each.get("binary_version", ""), each["name"] in healthy)
-            for each in found.get("members") or ()
+            MemberInfo(member["name"], member.get("binary_version", ""), member["name"] in healthy)
+            for member in found.get("members") or ()
         ]
 
     async def member_names(self) -> list[str]:
         """Return the names of PD's members. Unlike ``members``, this does not wait for one that is down."""
-        return [each.get("name", "") for each in (await self._ask("GET", "/members")).get("members") or ()]
+        return [member.get("name", "") for member in (await self._ask("GET", "/members")).get("members") or ()]
 
     async def schedule_setting(self, name: str) -> Any:
         """Return a setting in PD's table ``schedule``."""
@@ -381,7 +383,7 @@ class PdApi:
         await self.place_region(region, {leader: "leader", **dict.fromkeys(followers, "follower")})
 
     async def place_region(self, region: int, roles: Mapping[int, str]) -> None:
-        """The same with a role for each store: ``leader``, ``follower``, ``voter`` for either, or ``learner``."""
+        """Give a region replicas on these stores, each a ``leader``, ``follower``, ``voter`` or ``learner``."""
         stores = {"to_store_ids": list(roles), "peer_roles": list(roles.values())}
         await self._operator({"name": "transfer-region", "region_id": region, **stores})
 
@@ -411,9 +413,9 @@ class PdApi:
         return {int(region) for region in re.findall(r"\bregion:(\d+)\(", str(operators))}
 
     async def withdraw(self, *regions: int) -> None:
-        """Cancel what PD was ordered to do with these regions. Until it has, it does nothing else with them."""
+        """Cancel PD's operators for these regions. While a region has an operator, PD gives it no other."""
         for region in regions:
-            with contextlib.suppress(PdError):  # it has no order any more
+            with contextlib.suppress(PdError):  # the region has no operator any more
                 await self._ask("DELETE", f"/operators/{region}")
 
     async def add_scheduler(self, name: str) -> None:
@@ -427,7 +429,7 @@ class PdApi:
             await self._ask("DELETE", f"/schedulers/{name}")
 
     async def pause_scheduler(self, name: str, seconds: int) -> None:
-        """Let a scheduler rest for this time."""
+        """Pause a scheduler for this time."""
         await self._ask("POST", f"/schedulers/{name}", {"delay": seconds})
 
     async def change_setting(self, name: str, value: Any) -> None:
@@ -502,7 +504,7 @@ class PdApi:
 def _git_hashes(servers: Sequence[Mapping[str, Any]]) -> list[str]:
     """Return the distinct commits of servers. A build without git has words such as ``None`` instead."""
     found = {str(server.get("git_hash")) for server in servers}
-    return sorted(each for each in found if re.fullmatch(r"[0-9a-f]{7,64}(-dirty)?", each))
+    return sorted(commit for commit in found if re.fullmatch(r"[0-9a-f]{7,64}(-dirty)?", commit))
 
 
 def _text(error: Exception) -> str:
@@ -537,7 +539,7 @@ def region_from(entry: dict[str, Any]) -> PdRegion:
     """Convert a region in an answer of PD."""
     leader = (entry.get("leader") or {}).get("store_id", 0)
     epoch = entry.get("epoch") or {}
-    lagging = [*(entry.get("pending_peers") or ()), *(each.get("peer", {}) for each in entry.get("down_peers") or ())]
+    lagging = [*(entry.get("pending_peers") or ()), *(down.get("peer", {}) for down in entry.get("down_peers") or ())]
     return PdRegion(
         id=entry["id"],
         start=bytes.fromhex(entry.get("start_key", "")),

@@ -40,7 +40,7 @@ async def wait_for_spread(api: PdApi, options: DockerOptions, on_step: OnStep) -
     stores, regions, _ = found
     level = labels.keys.index(labels.zone_key)
     shares = (Counter(store.location[level] for store in region.on(stores)).most_common() for region in regions)
-    return {"replicas_in_zones": dict(Counter(", ".join(str(times) for _, times in each) for each in shares))}
+    return {"replicas_in_zones": dict(Counter(", ".join(str(times) for _, times in share) for share in shares))}
 
 
 def _is_spread(region: PdRegion, stores: Sequence[StoreInfo], wanted: int) -> bool:

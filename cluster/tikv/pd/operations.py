@@ -17,8 +17,8 @@ from quorumquake.harness.system.shared_question import SharedQuestion
 OPERATION_S: Final = 10.0  # the longest that PD may take for one operation
 TAKE_OVER_S: Final = 2.0  # for a store to take the leadership of a region over; then another one is asked
 LEAD_S: Final = 30.0  # to move the leaders of all regions
-REGIONS_GAP_S: Final = 0.3  # between two questions for the regions, which all orders to PD share
-BORDERS_S: Final = 10.0  # between two looks for borders that PD has removed
+REGIONS_GAP_S: Final = 0.3  # between two queries for the regions, which all orders to PD share
+BORDERS_S: Final = 10.0  # between two checks for borders that PD has removed
 
 SCHEDULERS: Final[Mapping[str, str]] = {
     "leader": "shuffle-leader-scheduler",
@@ -63,9 +63,9 @@ class PdFaults:
         has_split = False
         while True:
             await asyncio.sleep(BORDERS_S)
-            with contextlib.suppress(PdError):  # the next look may be better
+            with contextlib.suppress(PdError):  # the next check tries again
                 # A new leader of PD may list old regions, but without their leaders.
-                regions = [each for each in await self._api.regions_and_neighbours() if each.leader]
+                regions = [region for region in await self._api.regions_and_neighbours() if region.leader]
                 borders = ((key, self._api.encode(key)) for key in self._borders)
                 if lost := [key for key, at in borders if any(r.start != at and r.contains(at) for r in regions)]:
                     has_split = True
@@ -319,8 +319,10 @@ async def _move_replica_to(api: PdApi, store: StoreInfo) -> None:
     refusal = None
     for region in await api.regions():
         replicas = region.on(stores)
-        followers = (each for each in replicas if each.id != region.leader)
-        source = next((each for each in followers if not store.location or store.can_take(each, replicas)), None)
+        followers = (replica for replica in replicas if replica.id != region.leader)
+        source = next(
+            (follower for follower in followers if not store.location or store.can_take(follower, replicas)), None
+        )
         if source is not None and store.id not in region.stores and region.healthy:
             if source.zone and not store.location:
                 await api.set_zone(store.id, source.zone)

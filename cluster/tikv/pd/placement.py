@@ -1,4 +1,4 @@
-"""Placement rules of a real cluster, which deal the replicas of every region to the zones."""
+"""Placement rules of a real cluster, which spread the replicas of every region over the zones."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Placed(msgspec.Struct, array_like=True):
 
     Attributes:
         start: the first key, in hexadecimal.
-        epoch: the higher, the newer is what PD knows of the key.
+        epoch: the epoch of the region; a higher one is newer.
         zones: the zone of each complete replica; empty for a store without one.
     """
 
@@ -49,7 +49,7 @@ async def spread_over_zones(api: PdApi) -> None:
 
 
 async def keep_apart(api: PdApi, zones: Sequence[str], replicas: int) -> None:
-    """Order PD to keep so many replicas of every region in as many of these zones as possible. Raises PdError."""
+    """Order PD to spread this many replicas of every region over as many of these zones as possible. Raises PdError."""
     if len(zones) <= replicas:
         rules = [_rule(number, [zones[number % len(zones)]]) for number in range(replicas)]
     else:
@@ -89,7 +89,7 @@ async def find_replicas(api: PdApi) -> list[Placed]:
 
 
 def is_spread(regions: Iterable[Placed], zones: int = ZONES) -> bool:
-    """Return whether each region has replicas in so many zones, and none elsewhere."""
+    """Return whether each region has replicas in this number of zones, and none elsewhere."""
     return all(len(set(region.zones)) == zones and "" not in region.zones for region in regions)
 
 

@@ -85,9 +85,9 @@ async def _failure(api: PdApi, text: str) -> EnvironmentFailure:
     """
     with contextlib.suppress(PdError):
         regions = await api.regions()
-        working = [set(each.voters) - set(each.lagging) for each in regions if each.leader]
-        pairs = {(each.leader or store, store) for each in regions for store in each.stores}
-        if pairs and all(any(each.issuperset(pair) for each in working) for pair in pairs):
+        working = [set(region.voters) - set(region.lagging) for region in regions if region.leader]
+        pairs = {(region.leader or store, store) for region in regions for store in region.stores}
+        if pairs and all(any(group.issuperset(pair) for group in working) for pair in pairs):
             return EnvironmentFailure(text) if await api.full_disks() else RegionsNotReady(text)
     return EnvironmentFailure(text)
 
@@ -105,7 +105,7 @@ async def _require_space(api: PdApi, stores: int, regions: Sequence[PdRegion]) -
 
 
 async def _find_missing(api: PdApi, stores: int) -> tuple[str, list[PdRegion]]:
-    """What the cluster still lacks (empty: nothing), and its regions."""
+    """Return why the cluster is not ready, or an empty text, and its regions."""
     try:
         if await api.leader() is None:
             return "PD has no leader", []
@@ -159,7 +159,7 @@ async def spread_leaders(api: PdApi, keys: Sequence[bytes], among: Collection[in
             target = stores[number % len(stores)]
             if region.leader != target:
                 moves += 1
-                refusing.update({target} - {each.leader for each in ours})
+                refusing.update({target} - {other.leader for other in ours})
                 await api.transfer_leader(region.id, target)
         return moves
 

@@ -23,7 +23,7 @@ class UnsafeRecovery(NamedTuple):
     """How far PD's online unsafe recovery has come.
 
     Attributes:
-        stage: PD's words for its last stage.
+        stage: PD's description of the last stage.
         emptied: the encoded start and end of each region that PD has created without data. An empty end has no limit.
     """
 
@@ -64,7 +64,7 @@ class RecoveryApi(PdApi):
         try:
             await self._ask("POST", "/admin/reset-ts", {"tso": str(ts)})
         except PdError as error:
-            if ": 403 " not in str(error):  # they are higher already
+            if ": 403 " not in str(error):  # 403: the timestamps are higher already
                 raise
 
     async def remove_failed_stores(self, ids: Sequence[int]) -> None:
@@ -103,7 +103,7 @@ def read_stages(stages: Sequence[dict[str, Any]]) -> UnsafeRecovery:
     """Read the output of ``unsafe remove-failed-stores show``. A border that PD hides or omits has no limit."""
     actions = [text for stage in stages for texts in (stage.get("actions") or {}).values() for text in texts]
     created = [dict(_BORDER.findall(found[1])) for text in actions if (found := _CREATED.match(text))]
-    emptied = [(bytes.fromhex(each.get("start", "")), bytes.fromhex(each.get("end", ""))) for each in created]
+    emptied = [(bytes.fromhex(region.get("start", "")), bytes.fromhex(region.get("end", ""))) for region in created]
     return UnsafeRecovery(str(stages[-1].get("info", "")), emptied)
 
 

@@ -17,7 +17,7 @@ _MOST_REGIONS: Final = 10_000
 
 
 class ScopedPdApi(PdApi):
-    """Sees only the regions that are wholly within ``keys``, and calls the nodes as the hosts file does.
+    """Sees only the regions that are wholly within ``keys``, and names the nodes as the hosts file does.
 
     Attributes:
         keys: where the keys of the run begin and end.
@@ -53,7 +53,7 @@ class ScopedPdApi(PdApi):
         if not (found := await self.regions_and_neighbours()):
             return []
         start, end = map(self.encode, self.keys)
-        return [each for each in found if start <= each.start and b"" < each.end <= end]
+        return [region for region in found if start <= region.start and b"" < region.end <= end]
 
     async def regions_and_neighbours(self) -> list[PdRegion]:
         """Return the regions at the run's keys. PD is not asked for all, of which it may have a million."""
@@ -82,14 +82,14 @@ class ScopedPdApi(PdApi):
         members = (await self._ask("GET", "/members")).get("members") or ()
         stores = [entry["store"] for entry in (await self._ask("GET", "/stores")).get("stores") or ()]
         found = [
-            _server("pd", [urlsplit(each[key][0]).netloc for key in ("client_urls", "peer_urls")])
-            for each in members
-            if each.get("client_urls")
+            _server("pd", [urlsplit(member[key][0]).netloc for key in ("client_urls", "peer_urls")])
+            for member in members
+            if member.get("client_urls")
         ]
         found += [
-            _server("tikv", [each["address"], each.get("status_address", "")])
-            for each in stores
-            if each.get("state_name") != "Tombstone" and not _is_other_engine(each)
+            _server("tikv", [store["address"], store.get("status_address", "")])
+            for store in stores
+            if store.get("state_name") != "Tombstone" and not _is_other_engine(store)
         ]
         return sorted(found, key=lambda node: (node.role, node.address, node.ports))
 
@@ -110,11 +110,11 @@ class ScopedPdApi(PdApi):
             raise UsageError(f"{path} has no cluster-id: if it describes this cluster, add `cluster-id = {own}`")
         if self._file.cluster_id != own:
             raise UsageError(f"{path} describes the cluster {self._file.cluster_id}, but this PD has the id {own}")
-        known = {(self.name_at(f"{each.address}:{each.ports[0]}"), each.role) for each in servers}
+        known = {(self.name_at(f"{server.address}:{server.ports[0]}"), server.role) for server in servers}
         for name, node in self._file.nodes.items():
             if node.role in ("pd", "tikv") and (name, node.role) not in known:
                 raise UsageError(f"{path}: PD knows no {node.role} at {node.address}:{node.ports[0]}, as {name} says")
-            other_roles = {role for each, role in known if each == name} - {node.role}
+            other_roles = {role for known_name, role in known if known_name == name} - {node.role}
             if other_roles:
                 role = min(other_roles)
                 raise UsageError(f"{path}: PD knows {name} as a {role}, so its role must be {role}, not {node.role}")
@@ -128,8 +128,10 @@ class ScopedPdApi(PdApi):
             raise EnvironmentFailure(f"the cluster is degraded: {problem or 'PD does not answer'}")
 
     async def _problem(self) -> str:
-        problems = [f"PD's member {each.name} is not healthy" for each in await self.members() if not each.healthy]
-        problems += [f"the store {s.address} is {s.state}" for s in await self.stores() if s.state != "Up"]
+        problems = [
+            f"PD's member {member.name} is not healthy" for member in await self.members() if not member.healthy
+        ]
+        problems += [f"the store {info.address} is {info.state}" for info in await self.stores() if info.state != "Up"]
         for check, words in (("miss-peer", "too few replicas"), ("down-peer", "a replica that is down")):
             if not problems and (count := (await self._ask("GET", f"/regions/check/{check}")).get("count")):
                 problems.append(f"{count} of its regions {'has' if count == 1 else 'have'} {words}")
@@ -137,7 +139,7 @@ class ScopedPdApi(PdApi):
 
 
 def _is_other_engine(store: dict[str, Any]) -> bool:
-    return any(each["key"] == "engine" and each["value"].startswith("tiflash") for each in store.get("labels") or ())
+    return any(label["key"] == "engine" and label["value"].startswith("tiflash") for label in store.get("labels") or ())
 
 
 def _server(role: str, addresses: Sequence[str]) -> NodeEntry:

@@ -12,10 +12,10 @@ from quorumquake.harness.core.sizes import parse_size
 _GB: Final = 1 << 30
 _ROOM: Final = 8 * _GB  # for data; also PD's default quota. Images are sparse, so unused room costs nothing.
 _SMALLEST: Final = _GB // 4
-_DEFAULT_RESERVE: Final = 5 * _GB  # TiKV's
+_DEFAULT_RESERVE: Final = 5 * _GB  # TiKV's default
 _OUR_RESERVE: Final = b'reserve-space = "256MB"'
 _NO_RESERVE: Final = re.compile(rb'^reserve-space = "0MB"', re.MULTILINE)
-_AMPLE: Final = 8 * _GB  # with more free space, PD does not look at its share while a store has few regions
+_AMPLE: Final = 8 * _GB  # with more free space, PD ignores the ratio while a store has few regions
 
 
 class DiskSize(NamedTuple):
@@ -31,7 +31,7 @@ def with_reserve(config: bytes) -> bytes:
 
 
 def room_for(preloaded: int) -> int:
-    """Return the bytes that a store needs for so many of a preload. PD avoids a store that is nearly full."""
+    """Return the bytes that a store needs for ``preloaded`` bytes of data. PD avoids a store that is nearly full."""
     return preloaded * 3 // 2
 
 
@@ -54,7 +54,7 @@ def disk_size(role: str, config: bytes, preloaded: int = 0) -> DiskSize:
 
 
 def is_low_space(free: int, size: int, low_space_ratio: float = 0.8) -> bool:
-    """Whether PD puts no replica of a small cluster on such a disk; by default with PD's default ratio."""
+    """Whether PD considers the disk too full for another replica, in a cluster with few regions."""
     return free <= _AMPLE and free < size * (1 - low_space_ratio)
 
 

@@ -17,7 +17,7 @@ _GAUGES_MS: Final = 10_000  # a store refreshes its slowest gauges at this inter
 
 
 class LeakTimers(NamedTuple):
-    """How long an idle store may keep each holding, and the age from which a snapshot that was never sent is one."""
+    """How long an idle store may keep each holding, and the age from which an unsent snapshot is a leak."""
 
     bounds_ms: dict[str, int]
     unsent_snapshot_ms: int
@@ -42,15 +42,15 @@ def leak_timers_of(tikv: Table) -> LeakTimers:
     }
     vanished_client_ms = sum(duration_ms(tikv, f"server.grpc-keepalive-{key}", usual) for key, usual in _KEEPALIVE)
     bounds_ms = {name: MARGIN * (vanished_client_ms + _GAUGES_MS + own_ms.get(name, 0)) for name in leaks.HOLDINGS}
-    never = {name: _NEVER_MS for name, each in own_ms.items() if not each}  # an interval of 0 turns its tick off
+    never = {name: _NEVER_MS for name, interval in own_ms.items() if not interval}  # 0 turns a tick off
     return LeakTimers(bounds_ms | never, of_raftstore("snap-gc-timeout", "4h"))
 
 
 def longest_leak_timers(stores: Sequence[Table]) -> LeakTimers:
     """Return the longest value of each timer among stores with these settings."""
-    each = list(map(leak_timers_of, stores))
-    bounds_ms = {name: max(one.bounds_ms[name] for one in each) for name in leaks.HOLDINGS}
-    return LeakTimers(bounds_ms, max(one.unsent_snapshot_ms for one in each))
+    timers = list(map(leak_timers_of, stores))
+    bounds_ms = {name: max(store.bounds_ms[name] for store in timers) for name in leaks.HOLDINGS}
+    return LeakTimers(bounds_ms, max(store.unsent_snapshot_ms for store in timers))
 
 
 def _wait_ms(settings: Table, name: str, default_ms: int) -> int:

@@ -49,7 +49,7 @@ def why_too_many_files(settings: Table, added: Table, limits: MachineLimits) -> 
 
 def _files_needed(settings: Table, added: Table, *, has_titan: bool) -> int:
     numbers = [value_at(settings, key, added.get(key, _DEFAULT_FILES)) for key in (_KV_FILES, _RAFT_FILES)]
-    kv_files, raft_files = (each if isinstance(each, int) else 0 for each in numbers)  # TiKV refuses another type
+    kv_files, raft_files = (number if isinstance(number, int) else 0 for number in numbers)  # TiKV refuses another type
     return kv_files * (2 if has_titan else 1) + raft_files + _OTHER_FILES
 
 

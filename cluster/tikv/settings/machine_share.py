@@ -30,8 +30,8 @@ _POOL: Final = re.compile(
     r"(?:pool-size|thread-count|-threads|(?:grpc|high|normal|low)-concurrency|grpc-raft-conn-num"
     r"|max-background-(?:jobs|flushes|gc)|max-sub-compactions)$"
 )
-# By the end of a key: into how many such parts a store's memory is divided. TiKV demands the order of the last three.
-_PARTS: Final = {
+# A size whose key ends so gets the store's memory divided by this number. TiKV demands the order of the last three.
+_DIVISORS: Final = {
     _MEMORY: 1,
     _CACHE: 4,
     "block-cache-size": 8,
@@ -85,7 +85,7 @@ def is_pool(key: str) -> bool:
 
 def is_size(key: str) -> bool:
     """Return whether a setting of TiKV is a size that shrinks."""
-    return key in _OF_DISKS or key.endswith(tuple(_PARTS))
+    return key in _OF_DISKS or key.endswith(tuple(_DIVISORS))
 
 
 def for_write_buffers(settings: Table, users_own: Table) -> dict[str, dict[str, Any]]:
@@ -98,15 +98,15 @@ def for_write_buffers(settings: Table, users_own: Table) -> dict[str, dict[str, 
     is_unset = value_at(settings, "storage.engine") in PARTITIONED and value_at(settings, _BUFFERS) is None
     if not is_unset or limit == value_at(users_own, _MEMORY) or not (memory := parse_size(limit)):
         return {}
-    room = min(memory // _PARTS["write-buffer-limit"], memory - (parse_size(value_at(settings, _CACHE)) or 0))
+    room = min(memory // _DIVISORS["write-buffer-limit"], memory - (parse_size(value_at(settings, _CACHE)) or 0))
     why = f'the default of the partitioned engine may not fit into {_MEMORY} = "{limit}"'
     return {why: {_BUFFERS: f"{max(1, room // _MIB)}MB"}}
 
 
 def without_machine(layer: dict[str, Any]) -> dict[str, Any]:
     """Return settings without their pools and their limit of memory, which ``shrunk`` decides for a topology."""
-    inner = {name: without_machine(each) if isinstance(each, dict) else each for name, each in layer.items()}
-    return {name: each for name, each in inner.items() if each != {} and not is_pool(name) and name != _MEMORY}
+    inner = {name: without_machine(value) if isinstance(value, dict) else value for name, value in layer.items()}
+    return {name: value for name, value in inner.items() if value != {} and not is_pool(name) and name != _MEMORY}
 
 
 def shrunk(settings: dict[str, Any], share: Share, *, is_whole: bool) -> tuple[dict[str, Any], list[str]]:
@@ -133,6 +133,8 @@ def _within(key: str, value: Any, share: Share) -> Any:
     """Return the value of a key within the share. One of a wrong type stays, so that TiKV refuses it."""
     if is_pool(key):
         return min(value, share.threads * (2 if key.endswith(_JOBS) else 1)) if type(value) is int else value
-    most = _OF_DISKS.get(key) or next((share.memory // parts for end, parts in _PARTS.items() if key.endswith(end)), 0)
+    most = _OF_DISKS.get(key) or next(
+        (share.memory // parts for end, parts in _DIVISORS.items() if key.endswith(end)), 0
+    )
     is_too_large = value is None or str(value).endswith("%") or (parse_size(value) or 0) > most
     return f"{most // _MIB}MB" if most and is_too_large else value

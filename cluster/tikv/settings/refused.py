@@ -28,11 +28,11 @@ def refusal_in(output: str) -> str:
 
 
 def why_refused(settings: Table, version: str) -> str:
-    """Return what a TiKV of this version refuses in these settings; empty if this list has nothing."""
-    return _of_storage(settings, version) or _of_memory(settings) or _of_ticks(settings)
+    """Return what a TiKV of this version refuses in these settings; empty if no known conflict applies."""
+    return _storage_conflict(settings, version) or _memory_conflict(settings) or _tick_conflict(settings)
 
 
-def _of_storage(settings: Table, version: str) -> str:
+def _storage_conflict(settings: Table, version: str) -> str:
     is_v2 = value_at(settings, "storage.api-version") == 2
     if is_v2 and value_at(settings, _TTL) is False:
         return f"API version 2 beside {_TTL} = false"
@@ -48,14 +48,14 @@ def _of_storage(settings: Table, version: str) -> str:
     return ""
 
 
-def _of_memory(settings: Table) -> str:
+def _memory_conflict(settings: Table) -> str:
     limit = value_at(settings, "memory-usage-limit")
     sizes = {key: size for key in _OF_MEMORY if (size := parse_size(value_at(settings, key)))}
     is_beyond = 0 < (parse_size(limit) or 0) < sum(sizes.values())
     return f'more for {" and ".join(sizes)} than memory-usage-limit = "{limit}"' if is_beyond else ""
 
 
-def _of_ticks(settings: Table) -> str:
+def _tick_conflict(settings: Table) -> str:
     ticks = value_at(settings, "raftstore.raft-election-timeout-ticks", 10)
     least, most = (value_at(settings, key) for key in (_LEAST_TICKS, _MOST_TICKS))
     if isinstance(ticks, int) and isinstance(least, int) and 0 < least < ticks:

@@ -11,7 +11,7 @@ from quorumquake.harness.core.rng import Streams
 _POOLS: Final = ("raftstore.store-pool-size", "raftstore.apply-pool-size")
 _THREADS: Final = (2, 2, 2, 1)  # the source and the target of a merge can race only on different threads
 _SETTINGS: Final[dict[str, Any]] = {
-    "raftstore.store-io-pool-size": 1,  # without this thread, nothing could hold the log alone
+    "raftstore.store-io-pool-size": 1,  # a fault needs this thread to stall only the Raft log
     "raftstore.merge-check-tick-interval": "300ms",
     "raftstore.region-worker-tick-interval": "100ms",
     "raftstore.snap-mgr-gc-tick-interval": "5s",
@@ -35,6 +35,6 @@ _SETTINGS: Final[dict[str, Any]] = {
 
 
 def storm_settings(settings: Table, seed: int | None) -> dict[str, Any]:
-    """Return what a storm lays over these settings of a store. ``seed`` is that of ``--vary-settings``."""
+    """Return the overrides of a storm for these settings of a store. ``seed`` is that of ``--vary-settings``."""
     pools = {key: _THREADS[0] if seed is None else Streams(seed)("storm", key).choice(_THREADS) for key in _POOLS}
     return pools | _SETTINGS | replacement_timers(settings)

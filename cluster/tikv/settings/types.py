@@ -42,7 +42,7 @@ _WAIT: Final = _Type(_DURATION.noun, lambda value: _is_count(value) or _DURATION
 _PD_SIZE: Final = _Type(_SIZE.noun, lambda value: parse_size(value) is not None)
 _PD_DURATION: Final = _Type(_DURATION.noun, lambda value: _is_text(value, rf"0|(?:{_AMOUNT}(?:[hms]|[mnuµ]s))+"))
 
-# By a pattern of their keys. ``machine_share`` knows TiKV's pools, and its sizes of memory and disks.
+# The types by a pattern of their keys. ``machine_share`` knows TiKV's pools, and its sizes of memory and disks.
 _OF_TIKV: Final = {
     r"storage\.api-version|(?:rocksdb|raftdb)\.max-open-files": _NUMBER,
     r"raftstore\.(?:raft-(?:min-|max-)?election-timeout-ticks|clean-stale-ranges-tick)": _NUMBER,
@@ -70,7 +70,7 @@ def require_types(role: str, settings: Table) -> None:
     for key, value in each_setting(settings):
         if (wanted := _type_of(role, key)) and not wanted.accepts(value):
             hint = "" if _unquoted(value, wanted) is None else ": remove its quotes"
-            shown = repr(value) if isinstance(value, float) else toml_value(value)  # which writes 4.0 as 4
+            shown = repr(value) if isinstance(value, float) else toml_value(value)  # toml_value writes 4.0 as 4
             raise UsageError(f"{printable(key)} must be {wanted.noun}, not {printable(shown, 40)}{hint}")
 
 

@@ -49,16 +49,20 @@ class ClusterSetup(StoreSetup):
 
     def _own_settings(self) -> dict[str, dict[str, object]]:
         servers = self._options.topology.servers() if self._options.topology else {}
-        return {node: each.settings for node, each in servers.items() if each.settings}
+        return {node: server.settings for node, server in servers.items() if server.settings}
 
     def _own_lines(self) -> dict[str, list[str]]:
         return {node: as_lines(dict(each_setting(own))) for node, own in self._own_settings().items()}
 
     def timers(self) -> Timers:
         """Return the longest value of each timer. One store without resolved timestamps turns their check off."""
-        each = [super().timers(), *(self.of_node(node).timers() for node in self._own_settings())]
-        longest = Timers(*map(max, zip(*map(msgspec.structs.astuple, each), strict=True)))
-        return longest if all(one.resolved_ms for one in each) else msgspec.structs.replace(longest, resolved_ms=0)
+        of_stores = [super().timers(), *(self.of_node(node).timers() for node in self._own_settings())]
+        longest = Timers(*map(max, zip(*map(msgspec.structs.astuple, of_stores), strict=True)))
+        return (
+            longest
+            if all(timers.resolved_ms for timers in of_stores)
+            else msgspec.structs.replace(longest, resolved_ms=0)
+        )
 
     def failover_timers(self) -> Timers:
         """Return the timers that decide how long a failover takes."""
@@ -67,7 +71,7 @@ class ClusterSetup(StoreSetup):
 
     def settings_of_stores(self) -> list[Table]:
         """Return the settings that the stores share, and those of each server that has its own."""
-        return [each.settings_in_file("tikv") for each in (self, *map(self.of_node, self._own_settings()))]
+        return [setup.settings_in_file("tikv") for setup in (self, *map(self.of_node, self._own_settings()))]
 
     def why_refused(self) -> str:
         """Return what TiKV would refuse in the settings of some store; empty if we know of nothing."""

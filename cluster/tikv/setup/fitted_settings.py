@@ -25,7 +25,7 @@ MASTER_KEY: Final = b"0123456789abcdef" * 4 + b"\n"
 
 _EMPTY: Final = ("", [], {})
 _QUIET_LEVELS: Final = ("warn", "warning", "error", "dpanic", "panic", "fatal", "critical")
-_HOST_PORT: Final = r"(?:(?!\d+:)[\w.-]+|\[[\da-fA-F:]+\]):\d+"  # not 03:00
+_HOST_PORT: Final = r"(?:(?!\d+:)[\w.-]+|\[[\da-fA-F:]+\]):\d+"  # excludes a time such as 03:00
 _ADDRESS: Final = re.compile(rf"[a-zA-Z][\w+.-]*://.*|(?:[^\s@]+@)?{_HOST_PORT}(?:/.*)?")
 _OUTSIDE: Final = "a test cluster must not contact an outside service"
 _NO_CREDENTIALS: Final = "logs and kept data must hold no credential"
@@ -221,7 +221,7 @@ def _unset_private_values(table: dict[str, Any], ruled: set[tuple[int, str]], pr
 def _has_address(value: Any) -> bool:
     if isinstance(value, list | dict):
         return any(map(_has_address, value.values() if isinstance(value, dict) else value))
-    return isinstance(value, str) and any(_ADDRESS.fullmatch(each.strip()) for each in value.split(","))
+    return isinstance(value, str) and any(_ADDRESS.fullmatch(part.strip()) for part in value.split(","))
 
 
 def _places(table: dict[str, Any], key: str, *, ignores_case: bool) -> Iterator[tuple[dict[str, Any], str]]:

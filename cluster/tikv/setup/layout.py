@@ -1,4 +1,4 @@
-"""What a cluster consists of that the harness creates: nodes, addresses, images, command lines and configuration."""
+"""The layout of a cluster that the harness creates: nodes, addresses, images, command lines and configuration."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ class ClusterLayout(msgspec.Struct, frozen=True):
         raise UsageError(f"no address is left in {self.options.subnet}")
 
     def image(self, role: str, tag: str = "") -> str:
-        """The image of a server, with this tag or that of the options. That of ``--against`` has its own tag."""
+        """The image of a server, with this tag or the options' tag. The image of ``--against`` has its own tag."""
         name = self.options.pd_image if role == "pd" else self.options.kv_image
         return name if ":" in name.rpartition("/")[2] else f"{name}:{tag or self.options.version}"
 
@@ -137,7 +137,7 @@ def config_of(
     """The configuration file of a server: the user's, or else ours for small machines, with the layers of the options.
 
     ``on_top`` has lines of TOML that are the top layer of a store, and ``fitted`` replaces the settings of the
-    user's file; see ``store_setup.py``.
+    user's file; see ``store.py``.
 
     Raises:
         EnvironmentFailure: the user's file cannot be read.
@@ -183,7 +183,7 @@ def store_layers(options: DockerOptions) -> dict[str, dict[str, Any]]:
     if options.small_limits:
         limits = layer_named("small-limits")
         layers["--small-limits"] = functools.reduce(
-            laid_over, (limits[each] for each in options.small_limits.split(","))
+            laid_over, (limits[limit] for limit in options.small_limits.split(","))
         )
     return layers
 

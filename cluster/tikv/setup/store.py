@@ -33,7 +33,7 @@ ONE_REPLICA: Final = (
     "max-replicas is 1, so each fault of a store takes its regions away: the run tests no replication, and may show "
     "too little"
 )
-_LONG_LIST: Final = 10  # settings
+_LONG_LIST: Final = 10  # from this many settings on, a note omits the additions to our own file
 _SMALLEST_INGESTED: Final = "server.snap-min-ingest-size"  # 2 MB by default, which is more than our regions have
 
 
@@ -51,7 +51,7 @@ class RunNeeds(NamedTuple):
         lost_store: PD must replace the replicas of a store meanwhile.
         later_version: the tag of a later release that will get the same settings; empty without an upgrade.
         only_new: no known bug may fail the run.
-        of_checks: by the reason, a function from the chosen settings to those that a check needs instead.
+        of_checks: for each reason, a function that takes the chosen settings and returns the overrides of a check.
     """
 
     stale_reads: bool = False
@@ -71,12 +71,12 @@ class StoreSetup:
     """Decides the settings of the servers in a new cluster. All methods raise like ``layout.config_of``.
 
     Args:
-        options: those of the cluster.
-        needs: those of its run.
+        options: the options of the cluster.
+        needs: what the run needs of its stores.
         find_limits: measures the machine. It is called only for a user's file that lacks the keys in question.
 
     Attributes:
-        version: that of TiKV: at first the tag of its image, which need not be one. Set it to what the program
+        version: TiKV's version; at first the tag of its image, which can be any word. Set it to what the program
             says before you ask for a configuration.
     """
 
@@ -165,11 +165,11 @@ class StoreSetup:
             varies_log=has_short_log and self._needs.raft_faults,
             has_outages=self._needs.outages,
         )
-        fixed = {key for settings in self._of_checks.values() for key in settings}
-        drawn = {key: each for key, each in drawn.items() if key not in fixed}
+        fixed = {key for settings in self._overrides_of_checks.values() for key in settings}
+        drawn = {key: value for key, value in drawn.items() if key not in fixed}
         if self._options.topology:
-            drawn = {key: each for key, each in drawn.items() if not is_pool(key) or each >= FEWEST_THREADS}
-        return as_lines({key: each for key, each in drawn.items() if can_vary(self.version, key)})
+            drawn = {key: value for key, value in drawn.items() if not is_pool(key) or value >= FEWEST_THREADS}
+        return as_lines({key: value for key, value in drawn.items() if can_vary(self.version, key)})
 
     def added(self) -> list[str]:
         """Return the lines of TOML that are added to the user's file."""
@@ -190,20 +190,20 @@ class StoreSetup:
         """Return messages for the user on settings that were added or overridden, and on ignored or risky ones."""
         file = self._options.files_of("tikv") or "the settings of the stores"
         notes = [
-            f"added to {file}, because {why}: {', '.join(as_lines(each))}"
-            for why, each in self._additions.items()
-            if self._given or len(each) < _LONG_LIST  # the report has all
+            f"added to {file}, because {why}: {', '.join(as_lines(settings))}"
+            for why, settings in self._additions.items()
+            if self._given or len(settings) < _LONG_LIST  # the report lists them all
         ]
-        notes += [f"{option} changes keys of {file}: {', '.join(each)}" for option, each in self.overridden().items()]
+        notes += [f"{option} changes keys of {file}: {', '.join(keys)}" for option, keys in self.overridden().items()]
         pd_file = self._options.files_of("pd")
         for role, name in (("tikv", file), ("pd", pd_file)):
             reasons = self._fitted[role].by_reason().items()
-            notes += [f"changed in {name}, because {why}: {', '.join(each)}" for why, each in reasons]
+            notes += [f"changed in {name}, because {why}: {', '.join(changes)}" for why, changes in reasons]
         if pd_file and SINGLE_CHANGES in (self._options.small_limits or ""):
             notes.append(f"--small-limits overrides {pd_file} with enable-joint-consensus = false")
         if self._needs.lost_store:
             notes += self._notes_on_lost_store()
-        notes += [f"warning: {each}" for each in self.release_warnings()]
+        notes += [f"warning: {warning}" for warning in self.release_warnings()]
         if replicas_of(self._options) == 1 and self._needs.store_faults:
             notes.append(f"warning: {ONE_REPLICA}")
         return notes
@@ -225,7 +225,7 @@ class StoreSetup:
     def describe(self) -> dict[str, list[str]]:
         """Return the settings that differ from the user's file or ours, for the run folder."""
         by_options = [change for changes in self.overridden().values() for change in changes]
-        by_rules = {role: [change.describe() for change in each.changes] for role, each in self._fitted.items()}
+        by_rules = {role: [change.describe() for change in fitted.changes] for role, fitted in self._fitted.items()}
         found = {
             "added_settings": self.added(),
             "overridden_settings": by_options + by_rules["tikv"],
@@ -244,7 +244,7 @@ class StoreSetup:
         return not self._options.files_of("tikv") or (self._needs.only_new and self._lacks(UNPERSISTED_LIMIT))
 
     @property
-    def _of_checks(self) -> dict[str, dict[str, Any]]:
+    def _overrides_of_checks(self) -> dict[str, dict[str, Any]]:
         return {why: settings(self._chosen) for why, settings in self._needs.of_checks.items()}
 
     @property
@@ -256,13 +256,13 @@ class StoreSetup:
             found["small snapshots would not be ingested as files"] = {_SMALLEST_INGESTED: "0KB"}
         if self._needs.lost_store:  # they depend on each other, so they also replace the user's values
             found["PD must replace a store's replicas within one outage"] = replacement_timers(self._chosen)
-        found |= self._of_checks
+        found |= self._overrides_of_checks
         if self._avoids_bugs:
             found |= settings_against_bugs(self.version) or settings_against_bugs(last)
         return found | self._additions_to_file() if self._options.files_of("tikv") else found
 
     def _additions_to_file(self) -> dict[str, dict[str, Any]]:
-        """Return those of the additions that our own configuration has already."""
+        """Return the additions that only a user's file needs, because our own configuration has them already."""
         found = for_open_files(self._chosen, self._find_limits)
         found |= for_write_buffers(self._chosen, {} if self._options.topology else self._given)
         if not self._options.disks:  # such disks are as large as needed

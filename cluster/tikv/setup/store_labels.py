@@ -33,7 +33,7 @@ def location_keys(pd: Table) -> tuple[list[str], str]:
 def own_labels(keys: Sequence[str], stores: int, zones: Sequence[str] = ()) -> list[dict[str, str]]:
     """Return labels that put each store into a place of its own, apart from the ``zones`` of ``--zones``."""
     labels = [{key: _invented(key, number) for key in keys} for number in range(stores)]
-    return [each | {ZONE: zones[number % len(zones)]} for number, each in enumerate(labels)] if zones else labels
+    return [store | {ZONE: zones[number % len(zones)]} for number, store in enumerate(labels)] if zones else labels
 
 
 def usual_labels(keys: Sequence[str], level: str, stores: int, replicas: int) -> list[dict[str, str]]:
@@ -43,7 +43,7 @@ def usual_labels(keys: Sequence[str], level: str, stores: int, replicas: int) ->
     """
     hosts = [key for key in keys if "host" in key.lower() or (len(keys) > 1 and key == keys[-1])]
     zones = USUAL_REPLICAS if level in ("", *hosts) else max(USUAL_REPLICAS, replicas)
-    return [{key: _invented(key, each if key in hosts else each % zones) for key in keys} for each in range(stores)]
+    return [{key: _invented(key, store if key in hosts else store % zones) for key in keys} for store in range(stores)]
 
 
 def _invented(key: str, number: int) -> str:
@@ -105,7 +105,7 @@ def zones_of(
     if not key:
         return "", {}
     of_stores = {name: own[key].lower() for name, own in stores.items() if own.get(key)}
-    of_members = {name: each.labels[key].lower() for name, each in members.items() if each.labels.get(key)}
+    of_members = {name: member.labels[key].lower() for name, member in members.items() if member.labels.get(key)}
     for name in members:
         of_members.setdefault(name, min(of_stores.values(), key=list(of_members.values()).count))
     return key, {name: of_members[name] for name in members} | of_stores
@@ -117,9 +117,9 @@ def describe_labels(labels: Labels) -> list[str]:
     if any(labels.stores.values()):
         title = "invented labels, because PD's settings need them:" if labels.are_invented else "labels of the stores:"
         pairs = {name: ", ".join(map("=".join, own.items())) or "none" for name, own in labels.stores.items()}
-        lines.append("\n".join([title, *(f"  {name}: {each}" for name, each in pairs.items())]))
+        lines.append("\n".join([title, *(f"  {name}: {labels}" for name, labels in pairs.items())]))
     if zones := list(dict.fromkeys(labels.zones.values())):
         nodes = {zone: listed([node for node, its in labels.zones.items() if its == zone]) for zone in sorted(zones)}
         title = f"the label {labels.zone_key} gives zone-loss {count(len(zones), 'zone')}:"
-        lines.append("\n".join([title, *(f"  {zone}: {each}" for zone, each in nodes.items())]))
+        lines.append("\n".join([title, *(f"  {zone}: {names}" for zone, names in nodes.items())]))
     return lines

@@ -22,11 +22,11 @@ RunOnce = Callable[[str, Sequence[str]], Awaitable[str]]  # runs a command of an
 
 _RELEASE: Final = re.compile(r"^Release Version:\s*(\S+)", re.MULTILINE)
 _COMMIT: Final = re.compile(r"^Git Commit Hash:\s*(\S+)", re.MULTILINE)
-_STAGES: Final = re.compile(r"(alpha|beta|rc)\.?(\d*)")  # their order is that of the alphabet
+_STAGES: Final = re.compile(r"(alpha|beta|rc)\.?(\d*)")  # alphabetical order is also the order of release
 
 
 class ProgramVersion(msgspec.Struct, frozen=True):
-    """What a program says of itself; both are empty if it says nothing."""
+    """The version that a program reports; both fields are empty if it reports none."""
 
     release: str = ""
     commit: str = ""
@@ -35,7 +35,7 @@ class ProgramVersion(msgspec.Struct, frozen=True):
     def parse(text: str) -> ProgramVersion:
         """Read the output of ``pd-server -V`` or ``tikv-server -V``."""
         found = [match[1] if (match := pattern.search(text)) else "" for pattern in (_RELEASE, _COMMIT)]
-        return ProgramVersion(*("" if each == "None" else each for each in found))
+        return ProgramVersion(*("" if field == "None" else field for field in found))
 
     def __str__(self) -> str:
         """The release without the v that only PD puts before it."""

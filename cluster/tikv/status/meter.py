@@ -1,4 +1,4 @@
-"""Reads the metrics of the stores, and adds up what they reached, over all their processes.
+"""Reads the metrics of the stores, and adds up their events over all their processes.
 
 A counter starts again with its process, so a store is also read just before a fault ends it.
 """
@@ -21,8 +21,8 @@ from quorumquake.harness.core import reach
 from quorumquake.harness.core.reach import LONG_VALUES, ROWS, Reach, sum_known
 
 EVERY_S: Final = 30.0  # a page takes much CPU time, but a server that crashes loses what it has counted since
-READ_S: Final = 3.0  # for a page
-BEFORE_END_S: Final = 1.0  # the same if a fault waits for it
+READ_S: Final = 3.0  # the timeout for a page
+BEFORE_END_S: Final = 1.0  # the timeout for a page while a fault waits for it
 
 
 @dataclass
@@ -40,12 +40,12 @@ class _MeteredStore:
 
     Attributes:
         status_address: where it serves its metrics.
-        from_zero: whether all counts of a new process count. Not so for one that ran before the main phase.
+        from_zero: whether the baseline of a new process is zero; False for one that ran before the main phase.
         is_paused: whether a fault has frozen it, so that it cannot answer.
         has_left: whether PD no longer lists it.
         is_late: whether it did not answer at the start.
         held: the result of ``long_values_held`` on its last page that had one.
-        gained: by how much that has risen. It outlasts a process, and garbage collection lowers it.
+        gained: the sum of all rises of ``held``, which outlasts a process, and falls by garbage collection.
     """
 
     status_address: str
@@ -70,13 +70,13 @@ class _MeteredStore:
 
     def count(self, row: str) -> int | None:
         """Return how many events of the kind ``row`` the store has had since the main phase began; None if unknown."""
-        found = (each for each in self.processes.values() if row in each.counts)
-        numbers = [each.counts[row] - each.before.get(row, 0) for each in found]
+        found = (process for process in self.processes.values() if row in process.counts)
+        numbers = [process.counts[row] - process.before.get(row, 0) for process in found]
         return sum_known([*numbers, self.gained if row == LONG_VALUES else None])
 
     def has_gap(self, just_read: _Process | None) -> bool:
         """Return whether the store's counts may be incomplete: it was first read late, or a process ended unread."""
-        whole = all(each.read_at_end or each is just_read for each in self.processes.values())
+        whole = all(process.read_at_end or process is just_read for process in self.processes.values())
         return self.is_late or not self.processes or not whole
 
 
@@ -142,7 +142,9 @@ class StoreMeter:
         if not any(store.processes for store in stores):
             return Reach(counts, "no store answered with its metrics")
         why = "the metrics of the stores lack the series" if None in counts.values() else ""
-        gaps = [name for (name, store), each in zip(self._stores.items(), read, strict=True) if store.has_gap(each)]
+        gaps = [
+            name for (name, store), reading in zip(self._stores.items(), read, strict=True) if store.has_gap(reading)
+        ]
         return Reach(counts, why, sorted(gaps), self.shared)
 
     async def before_order(self, node: str, order: Order) -> None:
@@ -169,9 +171,9 @@ class StoreMeter:
             async with asyncio.timeout(READ_S):
                 listed = await self._api.stores()
             found = {
-                self._name_at(each.address): reachable_status_address(each.address, each.status_address)
-                for each in listed
-                if each.status_address
+                self._name_at(store.address): reachable_status_address(store.address, store.status_address)
+                for store in listed
+                if store.status_address
             }
             for name, address in found.items():
                 self._stores.setdefault(name, _MeteredStore(address, self._knows_stores)).status_address = address

@@ -75,14 +75,15 @@ class MetricsPage:
             # The counter of applied splits lags, so it would count those before the main phase.
             reach.SPLITS: self._sum("tikv_pd_request_duration_seconds_count", type="report_batch_split"),
             reach.MERGES: self._sum("tikv_raftstore_admin_cmd_total", type="commit_merge", status="success"),
-            reach.FLUSHES: self._late("tikv_engine_event_total", db="kv", type="flush"),
-            reach.COMPACTIONS: self._late("tikv_engine_event_total", db="kv", type="compaction"),
+            reach.FLUSHES: self._sum_or_zero("tikv_engine_event_total", db="kv", type="flush"),
+            reach.COMPACTIONS: self._sum_or_zero("tikv_engine_event_total", db="kv", type="compaction"),
             reach.LONG_VALUES: self._long_values(),
             reach.SNAPSHOTS: self._snapshots(),
             # Both the compaction filter and the GC worker add to it.
-            reach.VERSIONS_COLLECTED: self._late("tikv_storage_mvcc_gc_delete_versions_sum"),
+            reach.VERSIONS_COLLECTED: self._sum_or_zero("tikv_storage_mvcc_gc_delete_versions_sum"),
             reach.LOCKS_RESOLVED: reach.sum_known(
-                self._sum(finished, stage="write_finish", type=each) for each in ("resolve_lock", "resolve_lock_lite")
+                self._sum(finished, stage="write_finish", type=command)
+                for command in ("resolve_lock", "resolve_lock_lite")
             ),
             reach.ENGINE_READS: self._sum("tikv_snapshot_type_count", type="in_memory_engine"),
         }
@@ -98,7 +99,7 @@ class MetricsPage:
 
     def _snapshots(self) -> int | None:
         """Count the snapshots that the store has built, without the lowest bucket, which has the empty ones."""
-        return self._late("tikv_snapshot_size_count") and self._above("tikv_snapshot_size", 1024)
+        return self._sum_or_zero("tikv_snapshot_size_count") and self._above("tikv_snapshot_size", 1024)
 
     def _long_values(self) -> int | None:
         """Return the number of writes above 256 bytes; None if the metrics are missing.
@@ -116,7 +117,7 @@ class MetricsPage:
         samples = self._series.get(name, ())
         return reach.sum_known(round(sample.value) for sample in samples if labels.items() <= sample.labels.items())
 
-    def _late(self, name: str, **labels: str) -> int | None:
+    def _sum_or_zero(self, name: str, **labels: str) -> int | None:
         """Sum a metric that appears only with its first event.
 
         If the metric is absent, return 0 if the storage engine reports other metrics, and else None.

@@ -36,7 +36,7 @@ class StoreView(msgspec.Struct, frozen=True):
 
 
 class MemberView(msgspec.Struct, frozen=True):
-    """What the etcd inside a member of PD says of itself."""
+    """The Raft state that the etcd inside a member of PD reports."""
 
     id: int
     term: int

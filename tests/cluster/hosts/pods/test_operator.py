@@ -85,7 +85,7 @@ def watch(looks):
         return [node for node in cluster.hosts_file.nodes if not await may_hit(node)]
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(tikv_in_kubernetes, "_LOOK_S", 0)
+        patch.setattr(tikv_in_kubernetes, "_POLL_S", 0)
         patch.setattr(tikv_in_kubernetes, "time", SimpleNamespace(monotonic=lambda: clock[0]))
         spared = asyncio.run(main())
     return SimpleNamespace(alarm=cluster.alarm, end_s=clock[0], spared=spared)

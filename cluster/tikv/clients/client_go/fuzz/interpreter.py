@@ -102,7 +102,7 @@ def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bo
 
 def _streams_field(outcome: StepOutcome) -> str:
     events = ([msgspec.structs.astuple(event) for event in stream.events] for stream in outcome.streams)
-    streams = ", ".join(f"{{Events: []FeedEvent{_literal(each)}}}" for each in events)
+    streams = ", ".join(f"{{Events: []FeedEvent{_literal(stream)}}}" for stream in events)
     return f", Streams: []FeedStream{{{streams}}}" if streams else ""
 
 

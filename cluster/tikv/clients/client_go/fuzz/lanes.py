@@ -15,9 +15,9 @@ from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.steps import Program, StepOutcome, Trace
 from quorumquake.harness.system.aio import all_of
 
-_FAILURES_IN_A_ROW: Final = 2  # of each lane
+_FAILURES_IN_A_ROW: Final = 2  # tolerated for each lane
 _FAILURES_UNDER_FAULTS: Final = 10
-_RECOVERY_S: Final = 5.0  # after each of these
+_RECOVERY_S: Final = 5.0  # the pause after a failure
 _REMEMBERED: Final = 5  # ended programs for each lane; they cover the seconds until a crash is noticed
 
 
@@ -29,7 +29,7 @@ class Lanes(ABC):
         errors: why programs did not run to their end, and how often.
         has_crashed: whether client-go has ended by itself during a program.
         failure: why no more programs can run; empty as long as they can.
-        expects_faults: whether the cluster may be away for most of a minute.
+        expects_faults: whether the cluster may be unavailable for most of a minute.
     """
 
     def __init__(self, prefix: str, lanes: int) -> None:

@@ -31,7 +31,7 @@ class Sender:
 
     Args:
         command: client-go with ``--single``, the options for access, and PD's addresses.
-        environment: that of the process; None for ours.
+        environment: the environment of the process; None inherits ours.
         log: the file to which its standard error is appended.
     """
 
@@ -97,7 +97,7 @@ def standalone_source(
         other: the same requests with the answers of another build.
     """
     imports, rest = package_source("single")
-    steps = "".join(_step(each, i in wrong, other[i] if i < len(other) else None) for i, each in enumerate(sent))
+    steps = "".join(_step(step, i in wrong, other[i] if i < len(other) else None) for i, step in enumerate(sent))
     return (
         f"{_head_comment(about)}package main\n\nimport (\n" + "\n".join(imports) + "\n)\n\n"
         f"func main() {{\n\tsteps := []Step{{\n{steps}\t}}\n\tShow(steps, {json.dumps(keyspace)})\n}}\n\n"
