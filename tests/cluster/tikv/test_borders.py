@@ -13,8 +13,7 @@ from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.pd import operations as pd_operations
-from quorumquake.cluster.tikv.pd import readiness
+from quorumquake.cluster.tikv.pd import operations, readiness
 from quorumquake.cluster.tikv_on_hosts.cluster import ClusterWithHosts
 from quorumquake.harness.core.stored_keys import encode_key
 
@@ -79,7 +78,7 @@ async def of_the_user(folder):
 def test_the_merges_of_pd_are_undone_and_those_of_a_fault_are_not(start, monkeypatch, tmp_path):
     pd = Pd()
     monkeypatch.setattr(Access, "http_client", lambda *_: httpx.AsyncClient(transport=httpx.MockTransport(pd.answer)))
-    monkeypatch.setattr(pd_operations, "BORDERS_S", 0.001)
+    monkeypatch.setattr(operations, "BORDERS_S", 0.001)
     monkeypatch.setattr(readiness, "STABLE_S", 0)
 
     async def main():

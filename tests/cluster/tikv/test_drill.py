@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from quorumquake.cluster.api.drill import SeenRegion
-from quorumquake.cluster.tikv import drill as lookout
+from quorumquake.cluster.tikv import drill
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.harness.core.stored_keys import encode_key
 
@@ -29,7 +29,7 @@ def asked(monkeypatch, answer, question):
 
     monkeypatch.setattr(Access, "http_client", lambda *_: httpx.AsyncClient(transport=httpx.MockTransport(respond)))
     members = ["pd1:1", "pd2:1", "pd3:1"]
-    return asyncio.run(question(lookout.TikvLookout(members, PLAIN, lambda at: at[:3], [b"a", b"b", b"c"])))
+    return asyncio.run(question(drill.TikvLookout(members, PLAIN, lambda at: at[:3], [b"a", b"b", b"c"])))
 
 
 def test_pd_is_asked_only_for_the_range_of_the_keys(monkeypatch):
@@ -99,7 +99,7 @@ def test_a_readmission_keeps_the_settings_of_the_scheduler(monkeypatch):
         await each.readmit()
         return before.evicted, before.slow_scores, (await each.stores()).evicted
 
-    monkeypatch.setattr(lookout, "_CLEAN_UP_S", 0)
+    monkeypatch.setattr(drill, "_CLEAN_UP_S", 0)
     assert asked(monkeypatch, answer, readmit) == (("kv2",), {"kv1": 1, "kv2": 2}, ())
     assert schedulers["evict-slow-store-scheduler"]["recovery-duration"] == 900
 

@@ -9,7 +9,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from quorumquake.cluster.hosts.pods.api import Namespace
-from quorumquake.cluster.tikv_on_hosts import kubernetes as tikv_in_kubernetes
+from quorumquake.cluster.tikv_on_hosts import kubernetes
 from quorumquake.cluster.tikv_on_hosts.kubernetes import KubernetesCluster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.plan import make_spec
@@ -85,8 +85,8 @@ def watch(looks):
         return [node for node in cluster.hosts_file.nodes if not await may_hit(node)]
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(tikv_in_kubernetes, "_POLL_S", 0)
-        patch.setattr(tikv_in_kubernetes, "time", SimpleNamespace(monotonic=lambda: clock[0]))
+        patch.setattr(kubernetes, "_POLL_S", 0)
+        patch.setattr(kubernetes, "time", SimpleNamespace(monotonic=lambda: clock[0]))
         spared = asyncio.run(main())
     return SimpleNamespace(alarm=cluster.alarm, end_s=clock[0], spared=spared)
 

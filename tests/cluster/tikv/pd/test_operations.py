@@ -8,7 +8,7 @@ import pytest
 
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.faults import handovers
-from quorumquake.cluster.tikv.pd import operations as pd_operations
+from quorumquake.cluster.tikv.pd import operations
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError, PdRegion, StoreInfo
 from quorumquake.cluster.tikv.pd.operations import PdFaults, drain_store
 from quorumquake.harness.core.stored_keys import encode_key
@@ -61,7 +61,7 @@ class Pd:
 
 
 def test_a_store_leaves_although_pd_was_moving_replicas_to_it(monkeypatch):
-    monkeypatch.setattr(pd_operations, "DRAIN_S", 0.01)
+    monkeypatch.setattr(operations, "DRAIN_S", 0.01)
     pd = Pd(carries_out=True)
     pd.orders = {1, 2}
     assert asyncio.run(drain_store(pd, "10.0.0.2:20160")).verified
@@ -71,7 +71,7 @@ def test_a_store_leaves_although_pd_was_moving_replicas_to_it(monkeypatch):
 @pytest.mark.parametrize("carries_out", [True, False])
 @pytest.mark.parametrize("operation", ["merge_region", "transfer_region"])
 def test_no_order_is_left(operation, carries_out, monkeypatch):
-    monkeypatch.setattr(pd_operations, "OPERATION_S", 0.01)
+    monkeypatch.setattr(operations, "OPERATION_S", 0.01)
     pd = Pd(carries_out)
     evidence = asyncio.run(getattr(PdFaults(pd, str), operation)(b"z"))
     assert evidence.verified is carries_out
@@ -112,7 +112,7 @@ class PdWithADeafStore(Pd):
 
 
 def test_a_leader_moves_to_another_store_if_the_first_does_not_answer(monkeypatch):
-    monkeypatch.setattr(pd_operations, "TAKE_OVER_S", 0.01)
+    monkeypatch.setattr(operations, "TAKE_OVER_S", 0.01)
     pd = PdWithADeafStore()
     assert asyncio.run(PdFaults(pd, str).transfer_region_leader(b"z")).verified
     assert (pd.asked, pd.orders) == ([2, 3], set())
