@@ -15,7 +15,6 @@ import msgspec
 from quorumquake.cluster.api import Cluster, Evidence, Faults
 from quorumquake.harness.config.option_types import OptionType
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.replaced import Replaced, warn_replaced
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.fault_table import kind_row
@@ -96,17 +95,6 @@ class Parameter(msgspec.Struct, frozen=True):
         return [self.type.read(each, self.name) for each in values]
 
 
-_FIRST_NAMES: Final = {
-    "inject": "resolve",
-    "durations": "duration_percentages",
-    "strike": "perform",
-    "budget_s": "timeout_s",
-    "takes_ms": "exclusive_ms",
-    "most": "max_count",
-    "script": "fixed_times",
-}  # the methods of faults in the first release, and what they are called today
-
-
 class Fault(ABC):
     """A kind of fault.
 
@@ -155,20 +143,12 @@ class Fault(ABC):
     calm_ms: ClassVar[int] = 0
     parameters: ClassVar[tuple[Parameter, ...]] = ()
 
-    most = Replaced("max_count")
-    script = Replaced("fixed_times")
-
     def __init_subclass__(cls, **arguments: Any) -> None:
-        """Apply the row of a subclass's kind, and give methods of the first release their current names too."""
+        """Apply the row of a subclass's kind."""
         super().__init_subclass__(**arguments)
         given = vars(cls)
         if "beyond_assumptions" not in given and kind_row(given.get("kind", "")).beyond_assumptions:
             cls.beyond_assumptions = True
-        if ("inject" in given and "resolve" not in given) or ("strike" in given and "perform" not in given):
-            for old, today in _FIRST_NAMES.items():
-                if old in given and today not in given:
-                    warn_replaced(f"{cls.__name__}.{old}", today, depth=2)
-                    setattr(cls, today, given[old])
 
     def why_impossible(self, topology: Topology) -> str:
         """Return why a cluster with these nodes cannot have the fault; empty if it can."""
@@ -220,9 +200,6 @@ class Fault(ABC):
 class LastingFault(Fault):
     """A fault with a start and a stop."""
 
-    inject = Replaced("resolve")
-    durations = Replaced("duration_percentages")
-
     def draw_duration_ns(self, stream: Stream, plan: FaultParams) -> int:
         """Draw a short, middle or long duration for the fault, by the shares of ``duration_percentages``."""
         short, middle, _ = self.duration_percentages(plan)
@@ -251,11 +228,6 @@ class InstantFault(Fault):
     """
 
     exclusive: ClassVar[bool] = False
-
-    strike = Replaced("perform")
-    budget_s = Replaced("timeout_s")
-    takes_ms = Replaced("exclusive_ms")
-    may_leave = Replaced("Situation.restart", lambda _: lambda _plan, _situation: [])
 
     def exclusive_ms(self, topology: Topology) -> int:  # noqa: ARG002
         """Return for how long after this fault's start the schedule plans no other fault."""

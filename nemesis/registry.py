@@ -17,7 +17,6 @@ from quorumquake.harness.config.fault_choice import MINUS
 from quorumquake.harness.config.option_types import NONE
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import UPGRADE
-from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.harness.history.fault_rows import KindRow
 from quorumquake.harness.history.fault_table import TABLE, kind_row, nemesis_row
 from quorumquake.nemesis.fault import Fault, Wording
@@ -49,12 +48,6 @@ class Nemesis(msgspec.Struct, frozen=True):
     name: str
     summary: str
     faults: tuple[Fault, ...]
-
-    def __post_init__(self) -> None:
-        """Replace names in ``faults``, as the first release took them, by the faults themselves, with a warning."""
-        if any(isinstance(each, str) for each in self.faults):
-            warn_replaced("Nemesis(..., kinds)", "Nemesis(..., faults)")
-            msgspec.structs.force_setattr(self, "faults", tuple(FAULTS[str(kind)] for kind in self.faults))
 
     @property
     def kinds(self) -> tuple[str, ...]:

@@ -8,7 +8,6 @@ Real servers take long to recover, so a short run with ``--nemesis all`` leaves 
 
 from __future__ import annotations
 
-import functools
 import math
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
@@ -18,7 +17,6 @@ import msgspec
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.planned import PlannedFault
-from quorumquake.harness.core.replaced import Replaced, replaces
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.fault_table import TABLE
@@ -69,8 +67,6 @@ class Schedule(msgspec.Struct, frozen=True):
     upgrade: UpgradePlan | None = None
     drill: DrillPlan | None = None
 
-    without = Replaced("Schedule(faults)", lambda schedule: functools.partial(_without, schedule))
-
     @staticmethod
     def of(faults: Iterable[PlannedFault], limit_ns: float) -> Schedule:
         """Order the faults by their starts, and number them in this order."""
@@ -94,10 +90,6 @@ class Schedule(msgspec.Struct, frozen=True):
             what = f"the next node, from {plan.old} to {plan.new}"
             lines += [(start, f"{_seconds(start):>10}  {'':<13}  {UPGRADE:<15}  {what}") for start in plan.starts]
         return "\n".join(line for _, line in sorted(lines, key=lambda entry: entry[0]))
-
-
-def _without(schedule: Schedule, fault_id: int) -> Schedule:
-    return msgspec.structs.replace(schedule, faults=tuple(fault for fault in schedule.faults if fault.id != fault_id))
 
 
 def complete_schedule(faults: Iterable[PlannedFault], topology: Topology, limit_ns: int) -> Schedule:
@@ -174,7 +166,6 @@ def shortest_limit_ns(kinds: Sequence[str], topology: Topology) -> int:
     return (len(possible) + 1) * PROOF_NS + sum(FAULTS[kind].calm_ms for kind in possible) * MILLISECOND
 
 
-@replaces(world="topology")
 def draw_schedule(
     kinds: Sequence[str],
     topology: Topology,

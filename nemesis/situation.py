@@ -14,7 +14,6 @@ from quorumquake.cluster.api.facilities import ClientProcesses
 from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS
 from quorumquake.cluster.api.requests import ClientRequests
 from quorumquake.cluster.connections.proxy import Proxy
-from quorumquake.harness.core.replaced import Replaced
 from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.nemesis.effects import Effect
 
@@ -148,9 +147,6 @@ class Situation(msgspec.Struct):
     proxy: Proxy | None = None
     requests: ClientRequests | None = None
     under: Callable[[Sequence[Effect]], AbstractAsyncContextManager[Evidence]] = _no_effects
-
-    world = Replaced("topology")
-    patience = Replaced("timeout_factor")
 
 
 class NotApplicable(Exception):

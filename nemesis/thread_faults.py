@@ -55,9 +55,7 @@ class Lagging(NodeEffect, frozen=True):
         in_force = [each for each in after if isinstance(each, Lagging)]
         pools = [pool for each in in_force for pool in each.pools]
         newest = in_force[-1] if in_force else self
-        # A user's cluster may have the method of earlier releases, without this argument.
-        way = {} if newest.stalls == "uniform" else {"stalls": newest.stalls}
-        return await cast("Threads", faults).slow_threads(self.node, pools, newest.stall_ms, **way)
+        return await cast("Threads", faults).slow_threads(self.node, pools, newest.stall_ms, newest.stalls)
 
     @property
     def harm(self) -> Harm:

@@ -127,8 +127,3 @@ from quorumquake.workloads.parts.client import Reads as Reads
 from quorumquake.workloads.parts.client import Refused as Refused
 from quorumquake.workloads.parts.client import Transaction as Transaction
 from quorumquake.workloads.parts.registry import WORKLOADS as WORKLOADS
-
-# Replaced names: they go on working, and warn.
-Scene = Situation
-World = Topology
-TxnMode = Locks

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from quorumquake.checkers.bank.balance import TotalBalance
-from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.bank.half_commits import HalfCommits
 from quorumquake.checkers.bank.readback import acknowledged_transfers
 from quorumquake.checkers.bank.strict_serializability import StrictSerializability
@@ -53,8 +52,6 @@ class Bank(InEpochs):
     claim = "strict-serializable"
     kind = BANK
     usual_locks = MIXED
-    encoder: Any = BANK_ENCODER  # it makes itself: in the first release it was an attribute, and so was the summary
-    summary = "Transfer money between accounts"
     OPTIONS = (
         WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
         WorkloadOption("total", 800, "the money in all accounts together", minimum=1),

@@ -47,7 +47,6 @@ class Table(Bank):
     """
 
     name = TABLE
-    summary = "Read a bank as TiDB does, through the coprocessor"
     needs = (READ_TABLES,)
     has_plain_values = False
     OPTIONS = (

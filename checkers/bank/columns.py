@@ -88,10 +88,6 @@ class BankEncoder:
     fields: tuple[str, ...] = ("id", "ts", "commit_ts", "flags", "of", "from", "to", "amount")
     row_fields: tuple[str, ...] = ("kind", "account", "balance", "version", "writer", "previous")
 
-    def __call__(self) -> BankEncoder:
-        """Return the encoder itself, for programs that use it as an attribute of the workload."""
-        return self
-
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
         """Return the operation as integers, and a flat list of six integers per account that it read or wrote.
 

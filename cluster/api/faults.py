@@ -314,5 +314,3 @@ class Disks(Protocol):
 
 class Faults(Processes, Network, Clocks, Leaders, Regions, Membership, Disks, Protocol):
     """All faults that the nemesis can inject. A cluster refuses those that it lacks."""
-
-    restart_resets_clocks: bool  # of ``Clocks``; a public attribute, and annotations are not inherited

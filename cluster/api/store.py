@@ -13,7 +13,7 @@ import msgspec
 
 from quorumquake.harness.core.op import CommitMode, ReadFrom, ServedAs
 from quorumquake.harness.core.selects import Part, Query
-from quorumquake.harness.core.time import LOGICAL_BITS as LOGICAL_BITS  # noqa: PLC0414 (a released name)
+from quorumquake.harness.core.time import LOGICAL_BITS as LOGICAL_BITS  # noqa: PLC0414 (of the interface)
 
 T = TypeVar("T")
 

@@ -13,7 +13,6 @@ from quorumquake.cluster.sim.client_rpc import ClusterConnection
 from quorumquake.cluster.sim.commit import Committer
 from quorumquake.cluster.sim.snapshot import SimSnapshot
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.replaced import replaces
 from quorumquake.harness.core.time import SECOND
 
 
@@ -22,7 +21,6 @@ class SimStore(SimChangeFeed):
 
     pd_addresses: Sequence[str] = ()
 
-    @replaces(mode="locks")
     async def begin(self, locks: Locks, commit: CommitMode = "two-phase", read_from: ReadFrom = "leader") -> SimTxn:
         """Start a transaction. Raises UnavailableBeforeCommit."""
         if read_from == "stale":

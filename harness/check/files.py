@@ -23,7 +23,6 @@ from quorumquake.harness.check.verdicts import Report, ignore, merged, require_m
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.replaced import replaces
 from quorumquake.harness.core.verdict import Results, Validity, exit_code
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
@@ -36,7 +35,6 @@ from quorumquake.harness.history.run_folder import is_in_run
 from quorumquake.harness.history.source import Source
 
 
-@replaces(tell="report")
 def judge_file(
     path: str | Path | Source,
     kind: str | None = None,

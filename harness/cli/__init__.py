@@ -6,7 +6,6 @@ catches. So ``main`` catches everything, and only the standard library is import
 
 from __future__ import annotations
 
-import functools
 import gc
 import io
 import os
@@ -14,7 +13,6 @@ import select
 import signal
 import sys
 import traceback
-import warnings
 from collections.abc import Callable
 from typing import Any, Final, TextIO
 
@@ -30,7 +28,6 @@ def main() -> int:
     code = ExitCode.INTERNAL
     try:
         streams = _replace_standard_streams()
-        warnings.showwarning = functools.partial(_show_warning, warnings.showwarning)
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # like Ctrl-C
         gc.set_threshold(_GC_THRESHOLD)
         if sys.argv[1:2] == ["check"]:
@@ -94,14 +91,6 @@ def guarded(program: Callable[[], ExitCode]) -> ExitCode:
         if code == ExitCode.INTERNAL:
             traceback.print_exc()
         return code
-
-
-def _show_warning(usual: Callable[..., None], message: Warning | str, category: type[Warning], *where: Any) -> None:
-    """Print a FutureWarning, which announces a replaced name, as one sentence. Pass other warnings to ``usual``."""
-    if category is FutureWarning:
-        _print_error(str(message), ExitCode.VALID)
-    else:
-        usual(message, category, *where)
 
 
 def _print_error(sentence: str, code: ExitCode) -> ExitCode:

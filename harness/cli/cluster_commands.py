@@ -105,7 +105,7 @@ def status(name: str, typed: dict[str, Any]) -> ExitCode:
     if name and not described:
         raise UsageError(f"there is no cluster {name!r}")
     if typed.get("format") == "json":
-        show(as_json([{**each, "is": each["state"]} for each in described]))  # "is" was the name in the first release
+        show(as_json(described))
         return ExitCode.VALID
     if not described:
         say("there are no clusters")

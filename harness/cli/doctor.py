@@ -16,8 +16,6 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
-
 from quorumquake.cluster.sql.connection import DRIVERS
 from quorumquake.harness.cli.diagnosis import Diagnosis, Note
 from quorumquake.harness.cli.doctor_clients import CLIENTS
@@ -58,8 +56,7 @@ def doctor(typed: dict[str, Any]) -> ExitCode:
     """Print what works on this machine, one line for each finding."""
     findings = [*_cluster(typed), *(_examine_hosts(Path(typed["hosts"])) if typed.get("hosts") else examine(typed))]
     if typed.get("format") == "json":
-        # The first release had "says" in place of "text".
-        show(as_json([{**msgspec.to_builtins(each), "says": each.text} for each in findings]))
+        show(as_json(findings))
     else:
         findings = [finding for finding in findings if not finding.subject.startswith(_MECHANISM_PREFIX)]
         width = max(len(finding.subject) for finding in findings)

@@ -26,7 +26,6 @@ from quorumquake.harness.config.options import (
 from quorumquake.harness.config.toml_file import parse_toml, read_text, read_toml
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import WorkloadOption
-from quorumquake.harness.core.replaced import warn_replaced
 
 DEFAULT_KEYSPACE: Final = "DEFAULT"  # PD always has it
 RESERVED_ADDRESSES: Final = 8  # of a subnet: its own, the host's, broadcast, and some for stores that join later
@@ -78,7 +77,7 @@ def read_file(explicit: Path | None, folder: Path) -> dict[str, Any]:
 
 
 def use_replacements(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the options with each deprecated workload option moved to the run option that replaces it, and warn.
+    """Return the options of a file, with each former option of its workload moved to the option of the run.
 
     Raises:
         UsageError: a value is wrong.
@@ -87,9 +86,7 @@ def use_replacements(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
     result = {**given, "workload-opt": options}
     for old, today in REPLACED_WORKLOAD_OPTIONS.get(workload, {}).items():
         if old in options:
-            value = RUN[today].type.read(options.pop(old), old)
-            warn_replaced(f"the workload option {old}={value}", f"--{today} {value}", depth=3)
-            result.setdefault(today, value)
+            result.setdefault(today, RUN[today].type.read(options.pop(old), old))
     return result
 
 

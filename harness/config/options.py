@@ -473,14 +473,6 @@ class RunSpec(RunOptions):
         """
         return msgspec.convert(without_programs(content), RunSpec)
 
-    @property
-    def may_add_faults(self) -> bool:
-        """Whether the run may get extra faults by default: with ``--deep``, on our real servers, without a target.
-
-        Those faults are not part of ``--nemesis all``. Only users' programs read this property.
-        """
-        return self.deep and self.cluster_choice.owned and not self.simulated and not self.target
-
     def asked_nemeses(self) -> tuple[str, ...]:
         """Return the value of ``--nemesis`` that gives this run, as far as the spec records it."""
         if self.named and "all" in self.named:

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, Protocol, runti
 import msgspec
 
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.replaced import Replaced
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 
@@ -206,8 +205,6 @@ class CheckContext(msgspec.Struct):
     known: frozenset[str] = frozenset()
     initial: Any = None
     unverified_faults_excuse: bool = False
-
-    tell = Replaced("report")
 
     @property
     def asked(self) -> tuple[str, ...]:

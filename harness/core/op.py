@@ -7,8 +7,6 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from quorumquake.harness.core.replaced import Replaced
-
 OpType = Literal["invoke", "ok", "fail", "info"]
 # How a transaction commits, and which replicas answer its reads.
 CommitMode = Literal["two-phase", "async", "one-phase", "pipelined"]
@@ -83,8 +81,6 @@ class Op(msgspec.Struct, omit_defaults=True):
     error: str | list[Any] | None = None
     node: str | None = None
     ext: dict[str, Any] | None = None
-
-    is_client = Replaced("process != NEMESIS", lambda op: op.process != NEMESIS)
 
     @property
     def is_regular(self) -> bool:

@@ -7,7 +7,6 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
-from quorumquake.harness.core.replaced import Replaced
 
 LONG_RUN: Final = 1_000_000  # operations; what a run does only to last longer must not change a shorter history
 
@@ -28,8 +27,6 @@ class PlannedFault(msgspec.Struct, frozen=True):
     start: int
     duration: int
     plan: dict[str, Any]
-
-    begin, end = Replaced("start_op"), Replaced("stop_op")
 
     @property
     def stop(self) -> int:

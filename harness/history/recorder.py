@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import contextlib
 import copy
-import hashlib
 import os
 from array import array
 from collections.abc import Callable
@@ -25,7 +24,6 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.input_limits import LINE
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.replaced import Replaced
 from quorumquake.harness.history.columns import Chunk, ChunkBuilder, PlainEncoder, encode, pack
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 
@@ -159,8 +157,6 @@ class MemoryRecorder:
 class Recorder(MemoryRecorder):
     """Appends operations to a new history, and their columns to another file. Its memory does not grow with them."""
 
-    sha256 = Replaced("History.sha256", lambda recorder: recorder._history.sha256)  # noqa: SLF001
-
     def __init__(
         self,
         history: Path,
@@ -240,9 +236,6 @@ class _File:
         """Truncate the file to ``size`` bytes, to remove an incomplete line. Errors are ignored."""
         with contextlib.suppress(OSError):
             os.ftruncate(self._fd, size)
-
-    def sha256(self) -> str:
-        return hashlib.sha256(self._path.read_bytes()).hexdigest()
 
     def sync(self) -> None:
         with contextlib.suppress(OSError):  # not every file system supports it

@@ -20,7 +20,6 @@ import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.input_limits import RECORD_NESTING, RECORD_SIZE, open_regular, read_limited
-from quorumquake.harness.core.replaced import Replaced
 from quorumquake.harness.history.nesting import is_too_deep
 
 SPEC = "spec.json"
@@ -51,20 +50,11 @@ DAMAGED = (OSError, msgspec.MsgspecError, UnicodeDecodeError)
 _DEPTH = 3  # folders below a run folder in which ``RunFolder.open`` finds it
 
 
-def _released(file_name: str) -> Replaced:
-    return Replaced(f'path / "{file_name}"', lambda folder: folder.path / file_name)
-
-
 class RunFolder:
     """The folder of one run. The attributes are the paths of its files, which need not exist.
 
     A ``Record`` knows its own path, and needs no attribute.
     """
-
-    write_bytes = Replaced("Path.write_bytes", lambda _: write_whole)
-    leaders, feed, backups, probes, storm, usage = (
-        _released(f"{name}.jsonl") for name in ("leaders", "feed", "backups", "probes", "storm", "usage")
-    )
 
     def __init__(self, path: Path) -> None:
         self.path = path

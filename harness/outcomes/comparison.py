@@ -6,7 +6,6 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.release_bugs import KnownBug
 from quorumquake.harness.outcomes.change import (
@@ -46,7 +45,6 @@ class ComparedRun(msgspec.Struct):
             outage of writes. That is at least the time from which an outage counts, because 0 has no ratio.
         known: the bugs that explain further anomalies, see ``--known``.
         peaks: the most that any store used, as in ``Leaks``. These decide no verdict.
-        leaks: the leaks among ``reported``; earlier releases have only these.
         reported: the titles of the findings that are only reported.
         crowding: as in ``Results``. A crowded run has no measures.
     """
@@ -60,14 +58,8 @@ class ComparedRun(msgspec.Struct):
     history_sha256: str
     known: list[str] = []
     peaks: dict[str, int] = {}
-    leaks: list[str] = []
     reported: list[str] = []
     crowding: str = ""
-
-    def __post_init__(self) -> None:
-        """Derive each of the two lists from the other."""
-        self.reported = self.reported or self.leaks
-        self.leaks = [title for title in self.reported if failing_option(title) == "leaks"]
 
 
 class Side(msgspec.Struct):

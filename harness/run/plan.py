@@ -240,7 +240,6 @@ def spec_of(
     Raises:
         UsageError: a name or a value is wrong.
     """
-    typed = use_replacements(workload, typed)
     file = use_replacements(workload, file)
     of_workload = {**file.get("workload-opt", {}), **typed.get("workload-opt", {})}
     defaults = defaults_of(workload, {**file, **typed, "workload-opt": of_workload})

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import dataclasses
-import functools
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, ParamSpec
+from typing import Any
 
-import quorumquake
 from quorumquake.checkers.shipped.runs import acceptable_findings
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.stored_run import read_results, read_spec
@@ -17,7 +15,6 @@ from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import ADVISORY, RunSpec
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.replaced import replaces, warn_replaced
 from quorumquake.harness.core.terms import Terms
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import Features, sections_of
@@ -25,8 +22,6 @@ from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
-
-P = ParamSpec("P")
 
 
 def features_of(spec: RunSpec) -> Features:
@@ -86,7 +81,6 @@ def saved_terms(folder: RunFolder) -> Terms:
     return read_results(folder).terms or Terms()
 
 
-@replaces(tell="report")
 def judge_run(
     folder: RunFolder,
     *,
@@ -105,28 +99,6 @@ def judge_run(
     return check_run(check, folder, interrupted=interrupted, report=report)
 
 
-def _takes_names(judge: Callable[P, Results]) -> Callable[P, Results]:
-    """Let ``judge`` also take the name of a workload and its options instead of a spec, as in the first release."""
-
-    @functools.wraps(judge)
-    def call(history: History, *names: Any, **others: Any) -> Any:
-        names = (*names, *(others.pop(name) for name in ("workload", "options") if name in others))
-        if names and isinstance(names[0], str):
-            make_spec = quorumquake.make_spec  # by the facade, because the plan needs this module and the clusters
-            warn_replaced("judge(history, workload, options)", "judge(history, spec)")
-            asked = {"nemesis": others.pop("nemeses", ()), "client_anomalies": others.pop("client_anomalies", None)}
-            if others.pop("simulated", True):
-                del asked["client_anomalies"]  # it has no effect there
-            else:
-                asked["cluster"] = "docker"
-            names = (make_spec(*names, **asked),)
-        return judge(history, *names, **others)  # pyright: ignore[reportCallIssue]
-
-    return call
-
-
-@replaces(tell="report")
-@_takes_names
 def judge(
     history: History,
     spec: RunSpec,

@@ -161,7 +161,8 @@ def test_the_usage_of_old_stores_is_drawn():
 def test_a_comparison_keeps_its_leaks_and_its_changes(words):
     for name, to in (("known", ""), ("sound", ""), ("leaks", "new/leaks"), ("lockstep", "new/fuzz/lockstep")):
         unpack(name, to)
-    assert changes(EXPECTED[words], answer_to(words)) == []
+    stored = json.loads(json.dumps(EXPECTED[words]).replace('"leaks":', '"reported":'))  # today's name of that key
+    assert changes(stored, answer_to(words)) == []
 
 
 # Searches.

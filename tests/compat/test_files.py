@@ -45,20 +45,6 @@ def test_the_options_in_a_file_are_used(at_home, monkeypatch):
     assert all(each in plan.out for each in wanted), plan
 
 
-def test_options_that_were_replaced_work_and_warn(at_home, tmp_path):
-    file = tmp_path / "old.toml"
-    file.write_text('[workload-opt]\nmode = "pessimistic"\n')
-    with pytest.warns(FutureWarning, match="use --locks"):
-        assert "--locks pessimistic" in call("run", "bank", "--config", file, "--dry-run").out
-    with pytest.warns(FutureWarning, match="use --locks"):
-        plan = call("run", "bank", "--config", file, "--workload-opt", "mode=optimistic", "--dry-run")
-    assert "--locks optimistic" in plan.out
-    with pytest.warns(FutureWarning, match="use --locks"):
-        assert "--locks mixed" in call("run", "bank", "--config", file, "--locks", "mixed", "--dry-run").out
-    refused = call("run", "bank", "--workload-opt", "mode=fast", "--dry-run")
-    assert (refused.code, refused.err.count("\n")) == (2, 1)
-
-
 @pytest.mark.long
 def test_a_gate_passes(at_home, tmp_path):
     assert call("gate", "gate.toml", "--out", tmp_path).code == 2  # since 0.7.0, a gate must name its cluster

@@ -101,7 +101,7 @@ class DockerLikeFaults(SimFaults):
         self.failpoints = self.failpoints | sentences if on else self.failpoints - sentences
         return Evidence(verified=True)
 
-    async def slow_threads(self, node, pools, stall_ms):
+    async def slow_threads(self, node, pools, stall_ms, stalls):
         return self._disk(f"{node} has slow threads", bool(pools))
 
     async def delay_syncs(self, node, delay_ms):

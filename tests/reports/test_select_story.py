@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.table.checker import TableChecker
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INVOKE, OK, Op
@@ -10,7 +11,6 @@ from quorumquake.harness.history.history import History
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.story.model import Story
 from quorumquake.reports.story.selects import add_select
-from quorumquake.workloads.table import Table
 
 STARTED = '["Welcome to TiKV"]'
 
@@ -24,7 +24,7 @@ def story_of(tmp_path, lines, cached_at=0):
     part = {"store": "a:1", "served_as": "leader", "region": 31, "span": ["", "ff"], "cached_at": cached_at}
     value = {"id": 1, "accounts": [], "ts": 9, "select": {"kind": "rows", "ranges": [[0, 1]]}, "parts": [part]}
     ops = [Op(0, seconds * SECOND, 0, kind, "read", value) for seconds, kind in ((10, INVOKE), (12, OK))]
-    history = History.from_ops(ops, Table.encoder)
+    history = History.from_ops(ops, BANK_ENCODER)
     (anomaly,) = TableChecker([5], {"a:1": "kv2"}).check(history, CheckContext()).anomalies
     log = tmp_path / "kv2.log"
     log.write_text("".join(f"1970-01-01T00:00:{seconds:02}.000000000Z {text}\n" for seconds, text in lines))

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.table.checker import TableChecker
 from quorumquake.cluster.api.errors import Undetermined
 from quorumquake.cluster.api.layer import Layer
@@ -120,7 +121,7 @@ def test_nearly_every_answer_would_be_wrong_with_one_more_coin():
             for rows in filter(None, (part.get("rows") for part in op.value["parts"])):
                 rows[0][1] += 1
                 changed += 1
-    verdict = TableChecker([100] * 40, {}).check(History.from_ops(ops, Table.encoder), CheckContext())
+    verdict = TableChecker([100] * 40, {}).check(History.from_ops(ops, BANK_ENCODER), CheckContext())
     assert verdict.counts["wrong-rows"] >= 0.95 * changed > 20
 
 
@@ -200,7 +201,7 @@ def test_after_a_wrong_select_no_model_is_said_to_hold(coins, holds):
     answers = (op.value for op in ops if op.type == OK and is_select(op) and op.value["select"]["kind"] == "rows")
     next(rows for value in answers if (rows := value["parts"][0].get("rows")))[0][1] += coins
     spec = make_spec("table", SMALL, seed=1, **IN_DOCKER, **MIXED)
-    results = judge(History.from_ops(ops, Table.encoder), spec)
+    results = judge(History.from_ops(ops, BANK_ENCODER), spec)
     assert results.models["snapshot-isolation"] == holds
 
 

@@ -105,7 +105,7 @@ def _check_option(found: type, option: WorkloadOption) -> None:
 def _check_method(found: type, name: str, replaced: FunctionType) -> None:
     """Check a method that replaces one of the base: the harness calls it with the same arguments."""
     method = inspect.getattr_static(found, name)
-    if method is replaced or name == "encoder":  # workloads for the first release have an encoder, and make none
+    if method is replaced:
         return
     if not callable(method) and not isinstance(method, staticmethod | classmethod):
         raise UsageError(f"{found.__name__}.{name} must be a method, not {method!r}")

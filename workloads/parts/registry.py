@@ -27,7 +27,6 @@ from quorumquake.harness.config.given_options import resolve_workload_options
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.harness.core.table_keys import TABLE_PREFIX
 from quorumquake.harness.core.user_errors import explain, method_of
 from quorumquake.harness.history.history import History
@@ -97,10 +96,7 @@ def make_workload(name: str, options: Mapping[str, Any], run_id: str) -> Workloa
     required = [each.name for each in found.OPTIONS if not each.added_later and each.name != MISTAKE]
     if missing := [name for name in required if name not in options]:
         raise UsageError(f"the spec of the run has no value for the workload option {missing[0]}")
-    workload = _create(found, resolve_workload_options(found.OPTIONS, options), run_id)
-    if not callable(encoder := workload.encoder):  # workloads for the first release have an encoder, and make none
-        workload.encoder = lambda: encoder
-    return workload
+    return _create(found, resolve_workload_options(found.OPTIONS, options), run_id)
 
 
 def workload_options(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
@@ -174,22 +170,14 @@ def summary(workload: type[Workload]) -> str:
 class _Workloads(Mapping[str, type[Workload]]):
     """The workloads that have a name of their own. A look-up imports only the module that it needs."""
 
-    def __init__(self) -> None:
-        self._added: dict[str, type[Workload]] = {}
-
-    def __setitem__(self, name: str, workload: type[Workload]) -> None:
-        """Add a workload, as programs for the first release do."""
-        warn_replaced("adding to WORKLOADS", "MODULE:CLASS as the name of the workload")
-        self._added[name] = workload
-
     def __getitem__(self, name: str) -> type[Workload]:
-        found = self._added.get(name) or _built_in(name) or _installed(name)
+        found = _built_in(name) or _installed(name)
         if found is None:
             raise KeyError(name)
         return found
 
     def __iter__(self) -> Iterator[str]:
-        return iter(dict.fromkeys([*_module_names(), *self._added, *sorted(entry_points(group=GROUP).names)]))
+        return iter(dict.fromkeys([*_module_names(), *sorted(entry_points(group=GROUP).names)]))
 
     def __len__(self) -> int:
         return len(list(iter(self)))

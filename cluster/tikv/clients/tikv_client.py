@@ -41,7 +41,6 @@ from quorumquake.cluster.api.errors import (
 )
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import lock_held
-from quorumquake.harness.core.replaced import replaces
 from quorumquake.harness.system.aio import shield
 from quorumquake.harness.system.install_hint import install_hint
 
@@ -202,7 +201,6 @@ class TikvStore:
                 self._connection = await self.call(connecting, CONNECT_TIMEOUT_S)
             return self._connection
 
-    @replaces(mode="locks")
     async def begin(self, locks: Locks, commit: CommitMode = "two-phase", read_from: ReadFrom = "leader") -> TikvTxn:
         """Start a transaction at a new timestamp. Raise UsageError unless ``commit`` and ``read_from`` are defaults."""
         if (commit, read_from) != ("two-phase", "leader"):

@@ -52,7 +52,6 @@ class Epochs(Feature):
             return False
         self._folder = run.folder
         self._watcher = run.watcher
-        self._on_judged = getattr(run.watcher, "judged", lambda _: None)  # those of older programs lack it
         self._checks = BackgroundChecks(run.folder, run.features)
         self._rereads = Rereads(run.folder, spec.time_limit_ns)
         self.chain = Chain(workload, sizes_of(spec, workload.weight()), spec.concurrency, self, self._rereads)
@@ -97,7 +96,7 @@ class Epochs(Feature):
 
     def _on_look(self, begun: float, operations: int, outcome: EpochOutcome) -> None:
         if not outcome.error:
-            self._on_judged(operations)
+            self._watcher.judged(operations)
         if outcome.finding:
             self._announce(0, outcome.finding)
         else:
@@ -152,7 +151,7 @@ class Epochs(Feature):
     def _submit(self, number: int, operations: int) -> None:
         def on_outcome(outcome: EpochOutcome) -> None:
             self._operations += operations
-            self._on_judged(self._operations)
+            self._watcher.judged(self._operations)
             if outcome.error:
                 self._watcher.say(f"epoch {number} will be judged at the end: {outcome.error}")
             if outcome.finding:

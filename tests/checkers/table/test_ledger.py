@@ -2,12 +2,12 @@
 
 import pytest
 
+from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.table.checker import MOST_IN_DOUBT, TableChecker
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.table_keys import TABLE_PREFIX, row_key
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.table import Table
 
 BEFORE, AFTER = ([0, 10, 0], [1, 10, 0]), ([0, 7, 1], [1, 13, 1])
 TORN = (AFTER[0], BEFORE[1])
@@ -39,7 +39,7 @@ def check(*calls, error=None):
         for process, (f, outcome, value) in enumerate(calls)
         for kind in (INVOKE, outcome)
     ]
-    return TableChecker([10] * 4, {}).check(History.from_ops(ops, Table.encoder), CheckContext())
+    return TableChecker([10] * 4, {}).check(History.from_ops(ops, BANK_ENCODER), CheckContext())
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.table.checker import TableChecker
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
@@ -15,7 +16,6 @@ from quorumquake.harness.core.selects import KIND_WORDS, Part, Query
 from quorumquake.harness.history.history import History
 from quorumquake.harness.system.go_program import GO_SOURCES
 from quorumquake.workloads.parts.table_client import RowCodec
-from quorumquake.workloads.table import Table
 
 BALANCES = [100] * 90
 
@@ -41,7 +41,7 @@ def ops_with(planted=""):
 
 
 def verdict_on(ops):
-    return TableChecker(BALANCES, NAMES).check(History.from_ops(ops, Table.encoder), CheckContext())
+    return TableChecker(BALANCES, NAMES).check(History.from_ops(ops, BANK_ENCODER), CheckContext())
 
 
 def test_the_real_answers_are_right_and_have_every_form():

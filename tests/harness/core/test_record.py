@@ -83,9 +83,3 @@ def test_the_limit_is_on_a_line_and_not_on_the_file(folder, monkeypatch):
     NOTES.path(folder).write_bytes(half + b" " * 2**19)
     with pytest.raises(UnusableRecord, match="QUORUMQUAKE_MAX_RECORD_MIB"):
         list(NOTES.read(folder))
-
-
-@pytest.mark.parametrize("name", ["leaders", "feed", "backups", "probes", "storm", "usage"])
-def test_the_released_paths_of_records_still_work(folder, name):
-    with pytest.warns(FutureWarning, match=name):
-        assert getattr(folder, name) == folder.path / f"{name}.jsonl"

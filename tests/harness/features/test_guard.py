@@ -15,15 +15,14 @@ FOLDERS = ("harness", "workloads", "nemesis", "checkers", "reports", "cluster")
 
 # The options and the properties made from them, by the path of the feature that may read them.
 GUARDED = {
-    "harness/features/deep/": {"deep", "may_add_faults", "kv_layers"},
+    "harness/features/deep/": {"deep", "kv_layers"},
     "harness/features/upgrade/": {"upgrade_to", "upgrade-to"},
     "harness/features/known.py": {"spec.accepted"},
 }
 # All other reads. "if" marks one in a condition.
 ALLOWED = {
-    # The released property may_add_faults; the property releases; the set of faults in a command line; the name of
-    # an option in its messages.
-    "harness/config/options.py": ["if deep", "deep", "upgrade_to", "upgrade-to"],
+    # The set of faults in a command line; the property releases; the name of an option in its messages.
+    "harness/config/options.py": ["deep", "upgrade_to", "upgrade-to"],
     "harness/config/docker_options.py": ["deep", "deep"],  # kv_layers, which names the file of settings
     "harness/config/given_options.py": ["deep"],  # copies it to DockerOptions, which is stored
     "nemesis/registry.py": ["deep"],  # the set of faults with the same name
@@ -103,7 +102,6 @@ def test_only_a_feature_reads_its_option():
         "def config(deep): return A if deep else B",
         "ADDED_BY_OPTION = {'deep': 'scans'}",
         "quick = getattr(spec, 'deep')",
-        "if spec.may_add_faults: pass",
         "if options.kv_layers: pass",
         "match spec:\n case RunSpec(deep=True): pass",
         "upgrades = bool(spec.upgrade_to)",

@@ -89,7 +89,7 @@ class Client:
 
 class BadlyBehaved:
     OPTIONS = ()
-    encoder = PlainEncoder()
+    encoder = PlainEncoder
 
     def __init__(self, options, run_id) -> None:
         self.options = options

@@ -25,7 +25,6 @@ from quorumquake.cluster.tikv.clients.driver.protocol import CALL_TIMEOUT_S, Hel
 from quorumquake.cluster.tikv.clients.driver.transactions import DriverSnapshot, DriverTxn
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import ATTEMPTS, CLIENT_SAID, COMMIT_DEADLINE_US
-from quorumquake.harness.core.replaced import replaces
 
 RESTART_PAUSES_S: Final = (0.0, 0.0, 0.1, 0.2, 0.5, 1.0, 2.0)  # by the number of recent starts
 RECENT_S: Final = 30.0
@@ -129,7 +128,6 @@ class DriverStore:
         self._used = self.stores.process()
         return self._used
 
-    @replaces(mode="locks")
     async def begin(
         self, locks: Locks, commit: CommitMode = "two-phase", read_from: ReadFrom = "leader", *, fair: bool = False
     ) -> DriverTxn:
