@@ -25,7 +25,7 @@ from quorumquake.harness.campaigns.gate_result import StoredGate, dropped_by_bud
 from quorumquake.harness.campaigns.gate_runner import GateRunner, run_lockstep, run_round
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.command_options import output_of
-from quorumquake.harness.config.given_options import read_file, read_options, use_replacements, with_typed
+from quorumquake.harness.config.given_options import read_file, read_options, with_typed
 from quorumquake.harness.config.option_types import DURATION, SEEDS
 from quorumquake.harness.config.options import KNOWN, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -34,6 +34,7 @@ from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, added_workloads, plan_run, spec_of, used_client
 from quorumquake.harness.run.shared_options import shared_options
+from quorumquake.harness.stored.options import with_todays_names
 from quorumquake.harness.system.slot import Slot
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.live_runs import LiveRuns
@@ -222,7 +223,7 @@ def _clusters(gate: GateFile) -> list[dict[str, str]]:
 def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple[str, RunSpec]]:
     """Yield the name and spec of a run with this seed for each workload, set of faults and release of the gate."""
     common = _common_options(gate, typed)
-    options = {workload: use_replacements(workload, common) for workload in gate.workloads}
+    options = {workload: with_todays_names(workload, common) for workload in gate.workloads}
     for added in added_workloads(common):
         options.setdefault(added, {name: value for name, value in common.items() if name not in _OF_WORKLOADS})
     for workload, nemesis, cluster in itertools.product(options, gate.nemesis, _clusters(gate)):

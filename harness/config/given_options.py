@@ -17,7 +17,6 @@ from quorumquake.harness.config.option_types import OptionType, choice, text, wh
 from quorumquake.harness.config.options import (
     CLIENT,
     IN_FILE,
-    REPLACED_WORKLOAD_OPTIONS,
     RUN,
     RUNNING_CODE,
     SERVERS,
@@ -74,20 +73,6 @@ def read_file(explicit: Path | None, folder: Path) -> dict[str, Any]:
             option = f"--{name} {RUN[name].type.metavar}"
             raise UsageError(f"{path}: {name} cannot come from a file that was found automatically; give {option}")
     return read_options(content, IN_FILE, f"{path}: ", "key")
-
-
-def use_replacements(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the options of a file, with each former option of its workload moved to the option of the run.
-
-    Raises:
-        UsageError: a value is wrong.
-    """
-    options = {**given.get("workload-opt", {})}
-    result = {**given, "workload-opt": options}
-    for old, today in REPLACED_WORKLOAD_OPTIONS.get(workload, {}).items():
-        if old in options:
-            result.setdefault(today, RUN[today].type.read(options.pop(old), old))
-    return result
 
 
 def with_typed(file: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:

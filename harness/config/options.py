@@ -532,8 +532,6 @@ KNOWN: Final = {"known": RUN["known"]}
 CERTIFICATES: Final = {name: RUN[name] for name in ("cacert", "cert", "key")}
 ACCESS: Final = {**CERTIFICATES, "keyspace": RUN["keyspace"]}
 IN_FILE: Final = {**RUN, **SERVERS, **OUTPUT}
-# Options of workloads, and the options of runs that do the same today.
-REPLACED_WORKLOAD_OPTIONS: Final = {"bank": {"mode": "locks"}}
 
 
 def without_programs(from_file: Mapping[str, Any]) -> dict[str, Any]:

@@ -28,7 +28,7 @@ from quorumquake.cluster.tikv.clients.library import (
 from quorumquake.cluster.tikv.settings import pipelining
 from quorumquake.harness.check.verdicts import require_models
 from quorumquake.harness.config.fault_choice import FaultChoice
-from quorumquake.harness.config.given_options import read_options, use_replacements
+from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.option_types import AUTO
 from quorumquake.harness.config.options import RUN, SERVERS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -54,6 +54,7 @@ from quorumquake.harness.run.fault_planning import (
 )
 from quorumquake.harness.run.fault_selection import choose_faults, default_limit_s, fit_faults, keeping_disks
 from quorumquake.harness.run.stored import features_of
+from quorumquake.harness.stored.options import with_todays_names
 from quorumquake.harness.tested_system import system_of
 from quorumquake.nemesis.registry import ALL, DEEP, Selection
 from quorumquake.nemesis.schedule import (
@@ -240,7 +241,7 @@ def spec_of(
     Raises:
         UsageError: a name or a value is wrong.
     """
-    file = use_replacements(workload, file)
+    file = with_todays_names(workload, file)
     of_workload = {**file.get("workload-opt", {}), **typed.get("workload-opt", {})}
     defaults = defaults_of(workload, {**file, **typed, "workload-opt": of_workload})
     if not may_choose_rate and defaults.get("rate") == AUTO:
