@@ -1,40 +1,31 @@
-"""The sorts of rounds. No other module outside ``sorts/`` imports one."""
+"""The sorts of rounds. It loads them by name, because a capability such as ``backups`` keeps its sort in its folder."""
 
 from __future__ import annotations
 
+from pkgutil import resolve_name
 from typing import Final
 
 from quorumquake.harness.campaigns.rounds.sort import Sort
-from quorumquake.harness.campaigns.rounds.sorts.added_bank import AddedBank
-from quorumquake.harness.campaigns.rounds.sorts.backups import WithBackups
-from quorumquake.harness.campaigns.rounds.sorts.disasters import Disasters
-from quorumquake.harness.campaigns.rounds.sorts.focused import Focused
-from quorumquake.harness.campaigns.rounds.sorts.follow_up import FollowUp
-from quorumquake.harness.campaigns.rounds.sorts.guided import Guided
-from quorumquake.harness.campaigns.rounds.sorts.outage import WithOutage
-from quorumquake.harness.campaigns.rounds.sorts.programs import Programs
-from quorumquake.harness.campaigns.rounds.sorts.single_requests import SingleRequests
-from quorumquake.harness.campaigns.rounds.sorts.storms import Storms
-from quorumquake.harness.campaigns.rounds.sorts.tables import Tables
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import printable
 
 # A search first tries each sort once, in this order. After the bank, those come first that have found most in a minute
 # (docs/explanation/scores.md).
-SORTS: Final[tuple[Sort, ...]] = (
-    AddedBank(),
-    FollowUp(),
-    SingleRequests(),
-    Storms(),
-    Focused(),
-    Programs(),
-    WithBackups(),
-    WithOutage(),
-    Disasters(),
-    Tables(),
-    Guided(),  # the usual sort, which stays the last
+_NAMES: Final = (
+    "campaigns.rounds.sorts.added_bank:AddedBank",
+    "campaigns.rounds.sorts.follow_up:FollowUp",
+    "campaigns.rounds.sorts.single_requests:SingleRequests",
+    "campaigns.rounds.sorts.storms:Storms",
+    "campaigns.rounds.sorts.focused:Focused",
+    "campaigns.rounds.sorts.programs:Programs",
+    "campaigns.rounds.sorts.backups:WithBackups",
+    "campaigns.rounds.sorts.outage:WithOutage",
+    "campaigns.rounds.sorts.disasters:Disasters",
+    "campaigns.rounds.sorts.tables:Tables",
+    "campaigns.rounds.sorts.guided:Guided",  # the usual sort, which stays the last
 )
+SORTS: Final[tuple[Sort, ...]] = tuple(resolve_name(f"quorumquake.harness.{name}")() for name in _NAMES)
 
 
 def sort_of(recipe: Recipe) -> Sort:
