@@ -21,8 +21,9 @@ from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Generator, Section, Watcher, Workload
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.record import Record, Writer
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.run_folder import RunFolder
 

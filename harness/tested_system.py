@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.interfaces import Checker, Workload
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import CheckCase
 
 if TYPE_CHECKING:  # the check of a stored run needs no proxy

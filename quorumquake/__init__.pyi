@@ -81,6 +81,7 @@ from quorumquake.harness.core.op import INVOKE as INVOKE
 from quorumquake.harness.core.op import NEMESIS as NEMESIS
 from quorumquake.harness.core.op import OK as OK
 from quorumquake.harness.core.op import Op as Op
+from quorumquake.harness.core.results import Results as Results
 from quorumquake.harness.core.rng import Stream as Stream
 from quorumquake.harness.core.rng import Streams as Streams
 from quorumquake.harness.core.time import MICROSECOND as MICROSECOND
@@ -90,7 +91,6 @@ from quorumquake.harness.core.time import Clock as Clock
 from quorumquake.harness.core.verdict import Anomaly as Anomaly
 from quorumquake.harness.core.verdict import Edge as Edge
 from quorumquake.harness.core.verdict import Incident as Incident
-from quorumquake.harness.core.verdict import Results as Results
 from quorumquake.harness.core.verdict import Validity as Validity
 from quorumquake.harness.core.verdict import Verdict as Verdict
 from quorumquake.harness.history.columns import PlainEncoder as PlainEncoder

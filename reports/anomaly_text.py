@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import (
     count,
     instant,
     lower_first,
     printable,
 )
-from quorumquake.harness.core.verdict import Anomaly, Incident, Results
+from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.reports.fault_wording import in_force_words
 from quorumquake.reports.leading import leading
 from quorumquake.reports.rules import rule_heading, rule_remarks, rule_sentence

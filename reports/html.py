@@ -29,8 +29,9 @@ from quorumquake.harness.config.output_kinds import PAGE
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.leaders import LeaderChange
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, duration, either, instant, length, listed, period, printable
-from quorumquake.harness.core.verdict import Results, code_of
+from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace

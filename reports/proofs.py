@@ -8,8 +8,9 @@ from urllib.parse import quote
 
 import msgspec
 
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.core.verdict import Anomaly, Edge, Incident, Results
+from quorumquake.harness.core.verdict import Anomaly, Edge, Incident
 from quorumquake.harness.history.history import History
 from quorumquake.reports import wording
 from quorumquake.reports.fault_wording import in_force_words

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from quorumquake.harness.core import reach as rows
 from quorumquake.harness.core.reach import ROWS, Reach
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, listed, printable, upper_first
-from quorumquake.harness.core.verdict import Results
 
 _MEANINGS: Final = {
     rows.ELECTIONS: "A region elected a leader, also because PD moved it.",

@@ -8,10 +8,10 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.models import VISIBLE
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import (
     escaped,
 )
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.console import as_json
 from quorumquake.reports.model_table import boundary, sql_levels

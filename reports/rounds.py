@@ -8,9 +8,10 @@ from collections.abc import Iterator
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import UNKNOWN, Finding
+from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.outcomes.known import KnownEntry
 from quorumquake.harness.outcomes.listed import ListedFinding, list_order
 from quorumquake.harness.outcomes.rounds import RoundsFinding, RoundsSummary, SharedTrait

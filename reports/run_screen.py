@@ -19,8 +19,8 @@ from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
 from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.reach import ROWS
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, duration, length
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.kept_data import read_kept_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.known import entries_of

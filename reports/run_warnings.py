@@ -8,7 +8,7 @@ from quorumquake.checkers.client_library import NOT_READ_BACK
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.checkers.run.server_exits import SERVERS
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.harness.outcomes.trial import RunWarning
 from quorumquake.reports.fault_wording import earlier_outage_words

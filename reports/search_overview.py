@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
+from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, UsageError, describe, worst_code
-from quorumquake.harness.core.rules import BROKEN_RULE
+from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.core.text import printable
-from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.run_folder import REPORT, read_regular, write_whole
 from quorumquake.harness.outcomes.changed_lines import ChangedLines
 from quorumquake.harness.outcomes.listed import ListedFinding, new_first

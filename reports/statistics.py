@@ -25,8 +25,8 @@ from quorumquake.checkers.run.stats import (
 )
 from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.checkers.run.write_outages import WRITE_OUTAGE, write_outage_in
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.faults import InjectedFault, faults_of

@@ -7,9 +7,9 @@ from typing import Final
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.op import STORM
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.storm_record import read_storm
 from quorumquake.harness.core.text import instant
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.run_folder import RunFolder
 
 _SHOWN: Final = 10  # suspects

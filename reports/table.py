@@ -9,9 +9,9 @@ import msgspec
 from quorumquake.checkers.table.checker import Tally
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.reach import ENGINE_READS
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.selects import KIND_WORDS, TABLE
 from quorumquake.harness.core.text import count, listed, printable
-from quorumquake.harness.core.verdict import Results
 
 _TEMPLATE: Final = """\
 {{ parts.table(["what", "times"], rows) }}

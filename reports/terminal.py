@@ -15,6 +15,7 @@ from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.leaders import LeaderChange
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import (
     count,
     duration,
@@ -25,7 +26,7 @@ from quorumquake.harness.core.text import (
     lower_first,
     printable,
 )
-from quorumquake.harness.core.verdict import Results, Validity, code_of
+from quorumquake.harness.core.verdict import Validity, code_of
 from quorumquake.harness.history.kept_data import describe_kept_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import equal_failures

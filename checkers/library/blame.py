@@ -22,7 +22,8 @@ from quorumquake.checkers.run.recovery import OF_REPLICAS
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.mistakes import UNWATCHED, Mistake
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, READ, READBACK, STALE_READ, transactions_in
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INVOKE_CODE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History

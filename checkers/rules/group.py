@@ -9,7 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorumquake.checkers.rules.wording import entry_line
-from quorumquake.harness.core.rules import Sighting
+from quorumquake.harness.core.broken_rule import Sighting
 from quorumquake.harness.history.store_message import Entry, Message
 
 

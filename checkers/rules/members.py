@@ -9,7 +9,7 @@ from typing import Final
 from quorumquake.checkers.rules.applied import RAISE_VERSION
 from quorumquake.checkers.rules.evidence import Cases
 from quorumquake.checkers.rules.group import Group, Logged, MergeStart
-from quorumquake.harness.core.rules import Sighting
+from quorumquake.harness.core.broken_rule import Sighting
 from quorumquake.harness.history.store_message import (
     ADD_VOTER,
     DEMOTING,

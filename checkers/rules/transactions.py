@@ -11,7 +11,7 @@ from quorumquake.checkers.rules.evidence import Cases
 from quorumquake.checkers.rules.group import Logged
 from quorumquake.checkers.rules.replay import HeldLock, RegionState
 from quorumquake.checkers.rules.wording import key_name
-from quorumquake.harness.core.rules import FORGOTTEN_LOCK, Sighting
+from quorumquake.harness.core.broken_rule import FORGOTTEN_LOCK, Sighting
 from quorumquake.harness.history.store_message import Command, Lock, Message, Write
 
 _PREWRITES: Final = ("P", "D", "L")

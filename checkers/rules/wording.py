@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorumquake.harness.core.rules import Sighting
+from quorumquake.harness.core.broken_rule import Sighting
 from quorumquake.harness.core.stored_keys import decode_key
 from quorumquake.harness.history.store_message import HELD, LOST, Command, Entry, Lock, Message, Write
 from quorumquake.harness.history.traced_request import TracedRequest

@@ -22,8 +22,8 @@ from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.run.stats import NOTABLE_NS, Stats, forced_recoveries
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import FAIL, READBACK, SET_UP, Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 

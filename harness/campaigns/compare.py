@@ -23,9 +23,10 @@ from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.release_bugs import Build, only_in
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Results, code_of
+from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
 from quorumquake.harness.outcomes.comparison import AFTER, ComparedRun, Comparison, Side, UpgradeRuns
 from quorumquake.harness.outcomes.differences import compare_sides

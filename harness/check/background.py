@@ -18,7 +18,8 @@ from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import check_epoch
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import EnvironmentFailure, describe
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import Features, names_of, sections_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.run_folder import REPORT, RunFolder

@@ -23,7 +23,8 @@ from quorumquake.harness.check.verdicts import Report, ignore, merged, require_m
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.verdict import Results, Validity, exit_code
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import Validity, exit_code
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
 from quorumquake.harness.history.history import History

@@ -20,8 +20,9 @@ from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import unknown_name
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.core.verdict import Results, Verdict
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase, Features
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History

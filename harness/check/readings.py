@@ -13,7 +13,8 @@ from quorumquake.checkers.readings import agreed, in_words, withheld
 from quorumquake.checkers.untimed import judgeable
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.verdict import Reading, Results, Validity, Verdict, exit_code
+from quorumquake.harness.core.results import Reading, Results
+from quorumquake.harness.core.verdict import Validity, Verdict, exit_code
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.importers.detection import other_reading

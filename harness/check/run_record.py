@@ -9,7 +9,7 @@ import msgspec
 
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.stored.spec import read_description
 

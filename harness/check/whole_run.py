@@ -20,8 +20,9 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.op import AGAIN, FAIL, INFO, INVOKE, OK, READ, Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, length
-from quorumquake.harness.core.verdict import Results, Verdict
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, epochs_of, joint_sha256
 from quorumquake.harness.history.faults import faults_of, with_faults

@@ -21,8 +21,8 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, printable
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.features.catalogue import recorded_checks
 from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, write_whole
 from quorumquake.harness.recorded_check import AdvisoryCheck

@@ -46,8 +46,9 @@ from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.input_limits import open_regular
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.terms import Terms
-from quorumquake.harness.core.verdict import Results, code_of
+from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.feature import sections_of
 from quorumquake.harness.features.catalogue import FEATURES, options_that_fail
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of

@@ -19,7 +19,7 @@ from quorumquake.harness.core.errors import (
     harmless,
 )
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.convert import convert as convert_history
 from quorumquake.harness.history.convert import convert_run
 from quorumquake.harness.history.epoch_folder import long_run_at, open_history

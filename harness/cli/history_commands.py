@@ -37,7 +37,8 @@ from quorumquake.harness.core.errors import (
     worst_code,
 )
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.verdict import Results, exit_code
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import exit_code
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, long_run_at
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run

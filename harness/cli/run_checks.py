@@ -22,9 +22,9 @@ from quorumquake.harness.core.errors import (
     UsageError,
     worst_code,
 )
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.terms import Terms
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import sections_of
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of

@@ -7,9 +7,9 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.harness.core.broken_rule import BROKEN_RULE, BrokenRule
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.known import Recognition
-from quorumquake.harness.core.rules import BROKEN_RULE, BrokenRule
 
 _HEXADECIMAL: Final = re.compile(r"(?:[0-9a-fA-F]{2})+")
 

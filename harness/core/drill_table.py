@@ -7,7 +7,7 @@ from typing import Final, Literal
 import msgspec
 
 from quorumquake.harness.core.disasters import DISASTERS
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 
 DRILL_CHECKER: Final = "drill"
 HARNESS_LIMIT: Final = "The harness was a limit"  # begins a remark on payments that it began late

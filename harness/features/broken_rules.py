@@ -11,11 +11,13 @@ from quorumquake.checkers.shipped.runs import may_be_known, recognise_anomaly
 from quorumquake.harness.check.assumptions import first_excess_ns
 from quorumquake.harness.check.run_record import record_of
 from quorumquake.harness.config.options import RunOptions, RunSpec
+from quorumquake.harness.core.broken_rule import BrokenRule
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
 from quorumquake.harness.core.record import BinaryRecord
-from quorumquake.harness.core.rules import RULE_CHECKER, BrokenRule
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.rules import RULE_CHECKER
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import CheckCase, ServerNeeds
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup

@@ -13,7 +13,7 @@ from quorumquake.harness.check.run_record import record_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import CheckCase, Feature, Settings
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.known import entries_of

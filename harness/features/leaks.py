@@ -17,8 +17,9 @@ from quorumquake.harness.core.errors import QuorumquakeError, UsageError, descri
 from quorumquake.harness.core.interfaces import Section, Workload
 from quorumquake.harness.core.leaks import LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import CheckCase, Settings
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.run_folder import RunFolder

@@ -20,7 +20,8 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Section
 from quorumquake.harness.core.mistakes import Mistake
-from quorumquake.harness.core.verdict import Results, Verdict, worst
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import Verdict, worst
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.epoch_folder import common_history, epochs_of
 from quorumquake.harness.history.history import History

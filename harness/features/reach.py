@@ -16,8 +16,8 @@ from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
 from quorumquake.harness.core.reach import ELECTIONS, MERGES, SPLITS, Reach
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.run_folder import RunFolder, read_json
 from quorumquake.reports.reach import reach_section

@@ -7,7 +7,8 @@ from typing import Final
 
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.verdict import Results, Verdict
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.faults import read_faults
 from quorumquake.nemesis.schedule import Schedule, fault_title

@@ -15,7 +15,7 @@ from quorumquake.harness.core.arrays import Codes, Integers, Ints, Longs, Mask
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.verdict import Reading
+from quorumquake.harness.core.results import Reading
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, TYPES, Chunk, PlainEncoder
 from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
 from quorumquake.harness.history.format import Format, JsonLines, history_error

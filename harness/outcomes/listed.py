@@ -11,9 +11,9 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents.gist import gist
 from quorumquake.checkers.requests.judge import CHANGE
 from quorumquake.checkers.rules.catalogue import RULES
+from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
-from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import count, lower_first
 from quorumquake.harness.core.verdict import Anomaly
 

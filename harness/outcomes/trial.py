@@ -11,8 +11,8 @@ import msgspec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.reach import Reach
+from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.core.text import listed
-from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.outcomes.drill import DrillResult
 

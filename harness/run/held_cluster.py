@@ -15,7 +15,7 @@ from typing import Any, Final, Self, TypeVar
 from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Watcher
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import Feature
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.kept_data import keep_no_data

@@ -11,7 +11,7 @@ import textwrap
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from quorumquake.harness.core.rules import BrokenRule
+from quorumquake.harness.core.broken_rule import BrokenRule
 from quorumquake.harness.core.text import count, instant, printable
 from quorumquake.harness.outcomes.real_shrink import ShrinkResult
 from quorumquake.reports.bug_report.archive import ARCHIVE, PackedRun

@@ -6,7 +6,8 @@ from typing import Final
 
 from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.verdict import Results, code_of
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.outcomes.drill import Repeat
 from quorumquake.harness.outcomes.drill_summary import summarise
 from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence

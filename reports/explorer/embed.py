@@ -15,7 +15,7 @@ import msgspec
 from markupsafe import Markup
 
 from quorumquake.harness.core.leaders import LeaderChange
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.reports.explorer.payload import Extras, build_payload

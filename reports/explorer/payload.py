@@ -16,9 +16,9 @@ import numpy as np
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.traces import PLACEHOLDER
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace

@@ -16,9 +16,9 @@ from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.op import READBACK
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, lower_first, printable
 from quorumquake.harness.core.time import SECOND, merge_spans
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, read_faults
 from quorumquake.harness.history.history import History

@@ -11,10 +11,11 @@ from quorumquake.checkers.run.outline import LongHistory
 from quorumquake.checkers.table.checker import WRONG_ANSWERS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.faults import faults_of, in_force
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, read_captures

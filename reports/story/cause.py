@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
-from quorumquake.harness.core.rules import Breach, BrokenRule
+from quorumquake.harness.core.broken_rule import Breach, BrokenRule
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.reports.story.model import Story

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from quorumquake.harness.core.rules import Breach
+from quorumquake.harness.core.broken_rule import Breach
 
 
 class StoryTxn(msgspec.Struct, frozen=True):

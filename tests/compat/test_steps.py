@@ -14,7 +14,7 @@ from quorumquake.harness.campaigns.simulated.tally import SimulatedTally
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.drill import DrillResult
 from quorumquake.harness.outcomes.fuzz import FuzzResult

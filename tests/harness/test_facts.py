@@ -20,8 +20,9 @@ from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.mistakes import Mistake
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, SETTLE, Op
+from quorumquake.harness.core.results import AcceptedAnomaly, Results
 from quorumquake.harness.core.settling import LockId, SettleResult, SurvivingLock
-from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit

@@ -24,8 +24,8 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history import run_folder
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import plan_run

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from quorumquake.harness.core.reach import ROWS, Reach
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from tests.real.servers import ROOT
 from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row, table
 from tests.real.trials import TRIALS, Run

@@ -10,8 +10,9 @@ import msgspec
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.harness.core.facts import Facts
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND as MS
-from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Incident, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit

@@ -14,9 +14,10 @@ import numpy as np
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Edge, Incident, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Edge, Incident, Verdict
 from quorumquake.harness.feature import sections_of
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History

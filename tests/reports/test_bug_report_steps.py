@@ -8,8 +8,9 @@ import msgspec
 import pytest
 
 from quorumquake.harness.cli import guarded, invoke
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.shipped import shipped_findings
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.bug_report.facts import PROMISES, expectation
 from quorumquake.reports.bug_report.steps import program_notes

@@ -20,7 +20,8 @@ from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly, Results, Verdict
+from quorumquake.harness.core.results import AcceptedAnomaly, Results
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder

@@ -15,7 +15,8 @@ from quorumquake.harness.campaigns.drill.result import with_repeats
 from quorumquake.harness.core.drill_table import DRILL_CHECKER, Down, Row, Seconds, Step, Transfers
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import INVOKE, Op
-from quorumquake.harness.core.verdict import Results, Verdict
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.features.drill.failures import TABLE
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History

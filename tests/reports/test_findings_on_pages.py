@@ -13,8 +13,9 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit

@@ -17,7 +17,8 @@ from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.reach import ROWS, Reach
-from quorumquake.harness.core.verdict import AcceptedAnomaly, Results, Verdict
+from quorumquake.harness.core.results import AcceptedAnomaly, Results
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder

@@ -11,7 +11,7 @@ import pytest
 
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.index import find_runs, write_index
 from tests.reports import made

@@ -6,8 +6,9 @@ from quorumquake.checkers.progress.explain import explain, facts_of
 from quorumquake.checkers.progress.stalls import Stall
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.probes import Attempt, ReplicaState
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder

@@ -12,8 +12,8 @@ from markdown_it import MarkdownIt
 
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.core.text import escaped
-from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.outcomes.selftest import PlantedBugRow
 from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports import plots

@@ -3,8 +3,9 @@
 from quorumquake.checkers.client_library import CLIENT_CHECKERS, NOT_READ_BACK
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Incident, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History

@@ -11,9 +11,10 @@ import pytest
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.run.upgrade_steps import upgrade_steps
 from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.features.upgrade.feature import Upgraded
 from quorumquake.harness.history.history import History
 from quorumquake.harness.outcomes.upgrade_costs import costs_of

@@ -25,10 +25,11 @@ from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import CLIENT, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.features.catalogue import options_that_fail
 from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.harness.history.faults import faults_of

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
+from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.text import count
 from quorumquake.reports.rounds import round_numbers
 

@@ -18,10 +18,10 @@ from quorumquake.harness.campaigns.rounds.groups import rounds_by_finding
 from quorumquake.harness.campaigns.rounds.guide import new_states
 from quorumquake.harness.campaigns.rounds.harm import harm_words
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
+from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.core.steps import Program
 from quorumquake.harness.history.run_folder import REPORT, read_if_sound
 from quorumquake.harness.outcomes.changed_lines import ChangedLines, changed_lines

@@ -12,7 +12,7 @@ from quorumquake.harness.core.changed_code import ChangedCode, LineCounts
 from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.verdict import AcceptedAnomaly
+from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.outcomes.rounds import LeftOut
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]

@@ -17,10 +17,10 @@ from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.backups import BACKUPS
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Section, Workload
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.stall_bound import MARGIN
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import AddedFaults, BackgroundTask, CheckCase, ServerNeeds
 from quorumquake.harness.features.backups.connection import BackupRecord, Connection
 from quorumquake.harness.features.backups.coordinator import Coordinator

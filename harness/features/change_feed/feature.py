@@ -17,9 +17,9 @@ from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.core.interfaces import Checker, Section
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import BackgroundTask, CheckCase
 from quorumquake.harness.features.change_feed.connection import FeedConnection, FeedStore
 from quorumquake.harness.features.change_feed.service_safe_point import NOTE, ServiceSafePoint

@@ -19,10 +19,10 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import observed
 from quorumquake.harness.core.interfaces import Generator, Workload
 from quorumquake.harness.core.op import COLLECT, NEMESIS, STORM, Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import AddedFaults, CheckCase, Feature, NemesisOps, Phase, Settings
 from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds, SafePoint, WithCollection, collect
 from quorumquake.harness.history.columns import OK_CODE

@@ -21,8 +21,8 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, any_of, later, observed, on_nemesis, unless
 from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section, Workload
 from quorumquake.harness.core.op import DUE, HEAL_ALL, INVOKE, OK, Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND, Clock
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
 from quorumquake.harness.features.drill.disaster import options as of_disasters
 from quorumquake.harness.features.drill.disaster.link import Blows

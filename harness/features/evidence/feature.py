@@ -16,9 +16,10 @@ from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import load_common
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import describe
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.core.verdict import Anomaly, Incident, Results
+from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.feature import BackgroundTask, Feature, Observer
 from quorumquake.harness.features.evidence.early_check import EarlyCheck
 from quorumquake.harness.features.evidence.keys import AnomalyCase, KeyFinder, entries_of, merge_keys

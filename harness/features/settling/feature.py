@@ -20,9 +20,9 @@ from quorumquake.harness.core.generators import at_times, observed, on_nemesis, 
 from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.probes import PROBES, Begin, Conditions, End
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.settling import SweptLock
 from quorumquake.harness.core.time import MILLISECOND, Clock
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import BackgroundTask, CheckCase, NemesisOps, Phase, Settings
 from quorumquake.harness.features.settling.first_look import FirstLooker
 from quorumquake.harness.features.settling.locks import LockProbe

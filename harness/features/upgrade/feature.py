@@ -17,8 +17,9 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import NextOp, Wrapper, any_of, deferred, sequence, time_limit, until
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Context, Generator, Section
 from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
 from quorumquake.harness.features.upgrade.steps import BETWEEN_NS, STEP_NS, RollingUpgrade, UpgradeGenerator
 from quorumquake.harness.history.faults import InjectedFault, faults_of

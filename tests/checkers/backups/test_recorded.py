@@ -30,7 +30,8 @@ from quorumquake.harness.core.backups import (
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.feed import ABSENT, Attempt, Began, Complete, Outcome
 from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.story.build import build_story

@@ -8,7 +8,8 @@ import pytest
 from quorumquake.checkers.rules import checker
 from quorumquake.checkers.rules.catalogue import OF_RAFT, OF_REGIONS, RULES
 from quorumquake.checkers.rules.checker import check_rules
-from quorumquake.harness.core.rules import FORGOTTEN_LOCK, RuleCount
+from quorumquake.harness.core.broken_rule import FORGOTTEN_LOCK
+from quorumquake.harness.core.rules import RuleCount
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.request_trace import RequestTrace

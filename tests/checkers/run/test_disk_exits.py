@@ -15,8 +15,8 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.damaged_files import FILES, line_on_damage
 from quorumquake.harness.history.history import History

@@ -19,7 +19,8 @@ from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.panics import panic_signature
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit

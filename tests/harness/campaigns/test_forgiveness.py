@@ -23,7 +23,8 @@ from quorumquake.harness.core.finding import UNKNOWN
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.fuzz import FuzzResult

@@ -15,9 +15,9 @@ from quorumquake.harness.campaigns.rounds.one_round import RoundResult, run_roun
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally
+from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.rules import BROKEN_RULE
 from quorumquake.harness.run.clusters import settings_of, without_engine
 from quorumquake.harness.run.servers import with_topology_read
 from tests.support.released_rounds import NEMESES, OUTAGES, only_released_sorts, released_fields

@@ -7,7 +7,8 @@ from itertools import permutations, product
 import pytest
 
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, worst_code
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict, code_of, worst
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.verdict import Anomaly, Verdict, code_of, worst
 
 
 @pytest.mark.parametrize(

@@ -16,8 +16,9 @@ from quorumquake.harness.check.merge import Merger
 from quorumquake.harness.core import crowding
 from quorumquake.harness.core.crowding import MACHINE, Sample, watching_machine
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.crowding import Crowding
 from quorumquake.harness.history.run_folder import RunFolder

@@ -12,8 +12,9 @@ from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import OK, Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.stored_keys import encode_key
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.features.evidence import early_check
 from quorumquake.harness.features.evidence.feature import MOST_KEYS, MvccEvidence
 from quorumquake.harness.features.evidence.keys import AnomalyCase, KeyFinder

@@ -10,12 +10,14 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import recognise_anomaly
+from quorumquake.harness.core.broken_rule import Breach, BrokenRule
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
-from quorumquake.harness.core.rules import Breach, BrokenRule, RuleResults
+from quorumquake.harness.core.results import Results
+from quorumquake.harness.core.rules import RuleResults
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.feature import CheckCase, Settings
 from quorumquake.harness.features.known import Known
 from quorumquake.harness.history.columns import PlainEncoder

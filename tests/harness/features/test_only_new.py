@@ -16,9 +16,9 @@ from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.trial import RunOutcome

@@ -15,7 +15,7 @@ from quorumquake.harness.campaigns.gate_limits import Requirement, unmet
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.reach import ROWS, Reach
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.features.reach import ReachWatch, _Elections, read_reach
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome

@@ -20,7 +20,7 @@ from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INVOKE, Op
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder

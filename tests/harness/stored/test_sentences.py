@@ -8,7 +8,8 @@ import pytest
 from quorumquake.harness.campaigns.fuzz.tally import read_result
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly, Results, Verdict
+from quorumquake.harness.core.results import AcceptedAnomaly, Results
+from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 
