@@ -17,12 +17,12 @@ from collections.abc import Iterator
 import msgspec
 
 from quorumquake.checkers.feed.checker import FeedChecker
-from quorumquake.harness.core import feed
-from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records import feed
+from quorumquake.harness.records.feed import FEED
 
 KEYS = [f"{account:08}" for account in range(48)]
 IN_REGION = 6

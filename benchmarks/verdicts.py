@@ -7,7 +7,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from quorumquake.harness.core.results import Results
+from quorumquake.harness.records.results import Results
 
 
 def confirm(file: Path, *, valid: bool = True, models: Sequence[str] = (), deadline: float = math.inf) -> Results:

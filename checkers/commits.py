@@ -9,9 +9,9 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.mentions import of_write
-from quorumquake.harness.core.backups import Settled
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.feed import ABSENT, Attempt, Outcome
+from quorumquake.harness.records.backups import Settled
+from quorumquake.harness.records.feed import ABSENT, Attempt, Outcome
 
 COMMIT_TS: Final = attrgetter("commit_ts")
 LAST_TS: Final = 1 << 64

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import rests_on_time
-from quorumquake.harness.core.crowding import Sample, crowding_during, crowding_in
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.records.crowding import Sample, crowding_during, crowding_in
+from quorumquake.harness.records.results import Results
 
 
 def doubt_timed(verdict: Verdict, samples: Sequence[Sample]) -> Verdict:

@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, merge
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
-from quorumquake.harness.core.results import AcceptedAnomaly, Results
 from quorumquake.harness.core.verdict import Anomaly, Verdict, exit_code
+from quorumquake.harness.records.results import AcceptedAnomaly, Results
 
 
 def accept(results: Results, entries: Sequence[KnownAnomaly], shipped: Collection[str] = ()) -> Results:

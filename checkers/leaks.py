@@ -11,7 +11,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final, Literal, NamedTuple
 
-from quorumquake.harness.core.leaks import (
+from quorumquake.harness.core.text import duration, length, listed, printable
+from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.records.leaks import (
     HOLDINGS,
     NO_GAUGE,
     REPLICAS,
@@ -21,10 +24,7 @@ from quorumquake.harness.core.leaks import (
     Leaks,
     Reading,
 )
-from quorumquake.harness.core.text import duration, length, listed, printable
-from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.harness.core.usage import MEASURES, Usage
-from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.records.usage import MEASURES, Usage
 
 FEWEST_READINGS: Final = 5
 NOT_IDLE: Final = "the run did not end with a settled cluster"

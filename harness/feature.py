@@ -21,11 +21,11 @@ from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Generator, Section, Watcher, Workload
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.record import Record, Writer
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
 
 if TYPE_CHECKING:  # a client process needs none of these
     from quorumquake.harness.history.epoch_recorder import EpochRecorder

@@ -10,14 +10,14 @@ from collections import Counter
 from typing import Any, ClassVar, NamedTuple, final
 
 from quorumquake.harness.config.options import RUN
-from quorumquake.harness.core.advisory import Advisory
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.record import BinaryRecord, Record, UnusableRecord
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.faults import with_faults
+from quorumquake.harness.records.advisory import Advisory
+from quorumquake.harness.records.results import Results
 
 
 class RecordedCheck(Feature):

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final, Literal
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.interfaces import Checker, Workload
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import CheckCase
+from quorumquake.harness.records.results import Results
 
 if TYPE_CHECKING:  # the check of a stored run needs no proxy
     from quorumquake.cluster.connections.proxy import Proxy

@@ -6,9 +6,9 @@ import math
 
 import msgspec
 
-from quorumquake.harness.core.disasters import DISASTER
-from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.drill.disasters import DISASTER
+from quorumquake.harness.records.drill.table import FAILURES
 
 
 class PlannedFailure(msgspec.Struct, frozen=True):

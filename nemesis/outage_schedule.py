@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
+from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.nemesis.registry import FAULTS, names_of
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology

@@ -14,7 +14,7 @@ from quorumquake.cluster.api.facilities import ClientProcesses
 from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS
 from quorumquake.cluster.api.requests import ClientRequests
 from quorumquake.cluster.connections.proxy import Proxy
-from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.nemesis.effects import Effect
 
 PD: Final = "pd"

@@ -81,7 +81,6 @@ from quorumquake.harness.core.op import INVOKE as INVOKE
 from quorumquake.harness.core.op import NEMESIS as NEMESIS
 from quorumquake.harness.core.op import OK as OK
 from quorumquake.harness.core.op import Op as Op
-from quorumquake.harness.core.results import Results as Results
 from quorumquake.harness.core.rng import Stream as Stream
 from quorumquake.harness.core.rng import Streams as Streams
 from quorumquake.harness.core.time import MICROSECOND as MICROSECOND
@@ -99,6 +98,7 @@ from quorumquake.harness.history.recorder import Recorder as Recorder
 from quorumquake.harness.history.recording import Recording as Recording
 from quorumquake.harness.history.recording import record as record
 from quorumquake.harness.history.run_folder import RunFolder as RunFolder
+from quorumquake.harness.records.results import Results as Results
 from quorumquake.harness.run.assertions import assert_valid as assert_valid
 from quorumquake.harness.run.plan import Plan as Plan
 from quorumquake.harness.run.plan import make_spec as make_spec

@@ -8,9 +8,9 @@ from typing import Final
 from quorumquake.checkers.anomalies import failing_option
 from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import listed, printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.rules import rule_heading
 
 _NAME: Final = 60  # characters

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import (
     count,
     instant,
@@ -13,6 +12,7 @@ from quorumquake.harness.core.text import (
     printable,
 )
 from quorumquake.harness.core.verdict import Anomaly, Incident
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.fault_wording import in_force_words
 from quorumquake.reports.leading import leading
 from quorumquake.reports.rules import rule_heading, rule_remarks, rule_sentence

@@ -10,9 +10,9 @@ from markupsafe import Markup
 
 from quorumquake.checkers.progress.checker import NAME
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.records.results import Results
 from quorumquake.reports import plots
 from quorumquake.reports.probe_words import probe_gist
 

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from quorumquake.checkers.backups.checker import NAME, restore_text
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, duration, instant, upper_first
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.feed import lag_figure
 
 _ROWS: Final = {

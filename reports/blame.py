@@ -5,8 +5,8 @@ from __future__ import annotations
 from quorumquake.checkers.library.blame import blames_cluster
 from quorumquake.checkers.library.mistakes import TAP
 from quorumquake.checkers.library.review import ACCUSATIONS, WITHDRAWN
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, printable, upper_first
+from quorumquake.harness.records.results import Results
 
 
 def _gaps(results: Results) -> list[str] | None:

@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 from markupsafe import Markup, escape
 
 from quorumquake.harness.core.known import Recognition, link_label
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.shipped import PAGE
 from quorumquake.harness.core.text import printable
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.shipped import PAGE
 
 _FINDINGS: Final = Path(__file__).parents[1] / "findings"  # a link in a checkout, a copy in a wheel
 _TEXT: Final = 4_000  # characters

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from quorumquake.harness.core.changed_code import ChangedCode, place
 from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.changed_lines import ChangedFunction, ChangedLines
+from quorumquake.harness.records.changed_code import ChangedCode, place
 from quorumquake.reports.first_screen import FirstScreen, some_of
 
 _NOTHING_TO_RUN: Final = "the diff changes no executable line of the server"

@@ -13,10 +13,8 @@ import msgspec
 from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import link_label
-from quorumquake.harness.core.release_bugs import KnownBug
 from quorumquake.harness.core.text import count, duration, listed
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.usage import MEASURES, amount
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.outcomes.change import Change, percent, rounded
 from quorumquake.harness.outcomes.comparison import (
@@ -31,6 +29,8 @@ from quorumquake.harness.outcomes.comparison import (
     UpgradeRuns,
 )
 from quorumquake.harness.outcomes.lockstep import LockstepFinding, LockstepSearches
+from quorumquake.harness.records.release_bugs import KnownBug
+from quorumquake.harness.records.usage import MEASURES, amount
 from quorumquake.reports.html import render_page
 from quorumquake.reports.many_runs import runs_headline
 from quorumquake.reports.release_bugs import KNOWN_BUGS, bug_rows, method_words

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.checkers.store import old_data
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, length, listed
+from quorumquake.harness.records.results import Results
 
 EPOCHS: Final = "epochs"  # the checker that says whether all epochs are there, and were closed
 REPORTED: Final = 3  # epochs with an anomaly that get a report without being asked for

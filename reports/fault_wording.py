@@ -11,12 +11,12 @@ from typing import Any, Final
 
 from quorumquake.checkers.run.stats import NOTABLE_NS, Outage, with_causes
 from quorumquake.checkers.run.write_outages import WriteOutage, write_outage_in
-from quorumquake.harness.core.drill_table import table_of
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, duration, listed, period, printable
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
+from quorumquake.harness.records.drill.table import table_of
+from quorumquake.harness.records.results import Results
 
 _LIMIT: Final = 200  # characters of a plan
 _ITEMS: Final = 8  # values of a list

@@ -10,10 +10,10 @@ from markupsafe import Markup
 
 from quorumquake.checkers.feed.checker import NAME
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, duration
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.records.results import Results
 from quorumquake.reports import plots
 
 _TEMPLATE: Final = """

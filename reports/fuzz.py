@@ -10,7 +10,15 @@ from quorumquake.checkers.store.programs import CHECKER
 from quorumquake.harness.config.options import CERTIFICATES
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
-from quorumquake.harness.core.steps import (
+from quorumquake.harness.core.text import count, length, listed, printable
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.run_folder import REPORT
+from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
+from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.harness.outcomes.listed import list_order, new_first
+from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.fuzz.steps import (
     EDGES,
     FAULTS,
     HISTORIES,
@@ -21,14 +29,6 @@ from quorumquake.harness.core.steps import (
     Step,
     StepOutcome,
 )
-from quorumquake.harness.core.text import count, length, listed, printable
-from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.run_folder import REPORT
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
-from quorumquake.harness.outcomes.known import entries_of
-from quorumquake.harness.outcomes.listed import list_order, new_first
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.reports.findings import add_finding_lines, add_finding_notices, add_known_notices, add_leading_finding
 from quorumquake.reports.first_screen import FirstScreen, fault_totals, some_of
 from quorumquake.reports.html import render_page

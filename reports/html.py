@@ -28,8 +28,6 @@ from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.output_kinds import PAGE
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.leaders import LeaderChange
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, duration, either, instant, length, listed, period, printable
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
@@ -37,6 +35,8 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.harness.records.leaders import LeaderChange
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.formats import Content
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import SPEC_FILE

@@ -14,10 +14,10 @@ from quorumquake.checkers.incidents.gist import gist_sentence, with_gist
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.finding import CRASHES
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.history.run_folder import REPORT, RunFolder
 from quorumquake.harness.outcomes.trial import verdict_of
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.formats import Content, Format
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import SPEC_FILE

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from quorumquake.checkers.anomalies import ANOMALIES, failing_option
 from quorumquake.harness.config.toml_file import toml_string
 from quorumquake.harness.core.finding import CRASHES
-from quorumquake.harness.core.results import AcceptedAnomaly, Results
 from quorumquake.harness.core.text import listed, printable
 from quorumquake.harness.outcomes.known import LONGEST_EXAMPLE
+from quorumquake.harness.records.results import AcceptedAnomaly, Results
 
 
 def known_labels(known: Sequence[AcceptedAnomaly]) -> str:

@@ -11,10 +11,10 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.harness.core.leaders import EVERY_NS, LEADERS, LeaderChange
 from quorumquake.harness.core.record import Folder, UnusableRecord
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.records.leaders import EVERY_NS, LEADERS, LeaderChange
 
 _MOST: Final = 500_000  # changes that are read
 

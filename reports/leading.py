@@ -11,8 +11,8 @@ from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.gist import with_gist
 from quorumquake.checkers.library.blame import CLIENT_DAMAGE, blames_cluster
 from quorumquake.harness.config.cluster_choice import parse_cluster
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Anomaly, Incident
+from quorumquake.harness.records.results import Results
 
 # These name a read and the write that it missed. Cycles and wrong totals often only follow from them.
 _DIRECT: Final = ("lost-update", "stale-read")

@@ -12,13 +12,13 @@ from markupsafe import Markup
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.leaks import HOLDINGS, USAGE
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import listed, printable, upper_first
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.usage import IN_BYTES, MEASURES, Usage
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaks import HOLDINGS, USAGE
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.usage import IN_BYTES, MEASURES, Usage
 from quorumquake.reports import plots
 from quorumquake.reports.advisory import finding_sentence
 

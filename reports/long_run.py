@@ -11,12 +11,12 @@ from markupsafe import Markup
 
 from quorumquake.checkers.run.outline import EpochRow, Outline
 from quorumquake.checkers.run.stats import Stats
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import duration, listed, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
 from quorumquake.reports import wording
 from quorumquake.reports.epoch_words import EPOCHS, epoch_lines, invalid_epochs
 from quorumquake.reports.fault_wording import in_force_words

@@ -9,12 +9,12 @@ from typing import Final
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, Finding
 from quorumquake.harness.core.known import without_numbers
-from quorumquake.harness.core.losses import is_permitted_loss
-from quorumquake.harness.core.reach import total_reach
 from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.outcomes.known import KnownEntry, entries_of
 from quorumquake.harness.outcomes.listed import ListedFinding
 from quorumquake.harness.outcomes.trial import RunOutcome, RunWarning, verdict_counts, verdict_of
+from quorumquake.harness.records.losses import is_permitted_loss
+from quorumquake.harness.records.reach import total_reach
 from quorumquake.reports.advisory import advisory_title
 from quorumquake.reports.findings import add_finding_lines
 from quorumquake.reports.reach import missed_words

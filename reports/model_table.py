@@ -19,9 +19,9 @@ from quorumquake.checkers.models import (
     weakest_broken,
 )
 from quorumquake.checkers.register.checker import MODELS
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Validity
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.text_table import table_lines
 
 ORDERS: Final = ("any order", "by session", "in real time")  # the columns of ``checkers.models.TABLE``

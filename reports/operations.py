@@ -12,11 +12,11 @@ from quorumquake.checkers.txn.explain import micro_op_text
 from quorumquake.harness.config.option_types import is_trace_url
 from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.op import Op, is_txn, label_of
-from quorumquake.harness.core.selects import SELECT, kind_words
 from quorumquake.harness.core.text import ELLIPSIS, instant, period, printable
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.traces import PLACEHOLDER, TRACE_SEED, trace_id
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.table.selects import SELECT, kind_words
+from quorumquake.harness.records.traces import PLACEHOLDER, TRACE_SEED, trace_id
 
 _FACTS: Final = 6
 _ARROW: Final = "\N{RIGHTWARDS ARROW}"

@@ -7,9 +7,9 @@ from typing import Final
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.progress.checker import NAME as PROGRESS
 from quorumquake.checkers.progress.checker import UNJUDGED
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, upper_first
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.results import Results
 
 PROBING: Final = (PROGRESS, "settling")  # checkers
 

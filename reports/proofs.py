@@ -8,10 +8,10 @@ from urllib.parse import quote
 
 import msgspec
 
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly, Edge, Incident
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 from quorumquake.reports import wording
 from quorumquake.reports.fault_wording import in_force_words
 from quorumquake.reports.node_logs import LogWindow, LogWindows

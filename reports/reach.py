@@ -6,10 +6,10 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from quorumquake.harness.core import reach as rows
-from quorumquake.harness.core.reach import ROWS, Reach
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, listed, printable, upper_first
+from quorumquake.harness.records import reach as rows
+from quorumquake.harness.records.reach import ROWS, Reach
+from quorumquake.harness.records.results import Results
 
 _MEANINGS: Final = {
     rows.ELECTIONS: "A region elected a leader, also because PD moved it.",

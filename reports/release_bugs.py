@@ -12,9 +12,9 @@ from quorumquake.harness.config.image_names import LOCAL_TAG, split_image
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.known import link_label
-from quorumquake.harness.core.release_bugs import Build, KnownBug, Server, bug_list, known_bugs, newest_patch
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.release_bugs import Build, KnownBug, Server, bug_list, known_bugs, newest_patch
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.reports.run_facts import store_versions
 

@@ -7,10 +7,10 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
 
 from quorumquake.checkers.requests.differences import meaning
-from quorumquake.harness.core.request_steps import OF_CLIENTS, OF_SUBSCRIBERS
-from quorumquake.harness.core.requests import HIGHEST, Message, Sent
-from quorumquake.harness.core.steps import Step, Trace
 from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.records.fuzz.request_steps import OF_CLIENTS, OF_SUBSCRIBERS
+from quorumquake.harness.records.fuzz.requests import HIGHEST, Message, Sent
+from quorumquake.harness.records.fuzz.steps import Step, Trace
 from quorumquake.reports.text_page import Page
 
 SAME: Final = "the same"

@@ -8,11 +8,11 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.models import VISIBLE
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import (
     escaped,
 )
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.console import as_json
 from quorumquake.reports.model_table import boundary, sql_levels
 from quorumquake.reports.run_facts import run_facts

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import UNKNOWN, Finding
-from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
@@ -16,6 +15,7 @@ from quorumquake.harness.outcomes.known import KnownEntry
 from quorumquake.harness.outcomes.listed import ListedFinding, list_order
 from quorumquake.harness.outcomes.rounds import RoundsFinding, RoundsSummary, SharedTrait
 from quorumquake.harness.outcomes.trial import verdict_counts
+from quorumquake.harness.records.results import AcceptedAnomaly
 from quorumquake.reports.changed_lines import add_changed_lines, changed_facts
 from quorumquake.reports.findings import add_finding_lines, add_finding_notices, add_known_notices, add_leading_finding
 from quorumquake.reports.first_screen import REST, REST_WITHOUT_REPORT, FirstScreen, fault_totals, some_of

@@ -8,8 +8,8 @@ from typing import Final
 from quorumquake.checkers.rules.catalogue import RULES
 from quorumquake.harness.core.broken_rule import Breach, BrokenRule
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, instant, printable
+from quorumquake.harness.records.results import Results
 
 _NAME: Final = 60  # characters
 

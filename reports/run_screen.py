@@ -18,12 +18,12 @@ from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
 from quorumquake.harness.core.op import STORM
-from quorumquake.harness.core.reach import ROWS
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, duration, length
 from quorumquake.harness.history.kept_data import read_kept_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.harness.records.reach import ROWS
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.advice import advice_on
 from quorumquake.reports.advisory import reported_notice
 from quorumquake.reports.blame import origin_words

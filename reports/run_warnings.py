@@ -8,9 +8,9 @@ from quorumquake.checkers.client_library import NOT_READ_BACK
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.checkers.run.server_exits import SERVERS
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.harness.outcomes.trial import RunWarning
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.fault_wording import earlier_outage_words
 from quorumquake.reports.first_screen import some_of
 from quorumquake.reports.wording import describe_equal, exits_in

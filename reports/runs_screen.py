@@ -9,10 +9,10 @@ from pathlib import Path
 
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.losses import is_permitted_loss
-from quorumquake.harness.core.reach import total_reach
 from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.losses import is_permitted_loss
+from quorumquake.harness.records.reach import total_reach
 from quorumquake.reports.advice import advice_on
 from quorumquake.reports.findings import add_finding_notices, add_known_notices
 from quorumquake.reports.first_screen import FirstScreen, fault_totals, some_of

@@ -11,13 +11,13 @@ from urllib.parse import quote
 
 from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode, QuorumquakeError, UsageError, describe, worst_code
-from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.run_folder import REPORT, read_regular, write_whole
 from quorumquake.harness.outcomes.changed_lines import ChangedLines
 from quorumquake.harness.outcomes.listed import ListedFinding, new_first
 from quorumquake.harness.outcomes.rounds import RoundProgress
 from quorumquake.harness.outcomes.trial import RunOutcome, verdict_of
+from quorumquake.harness.records.results import AcceptedAnomaly
 from quorumquake.reports.changed_lines import changed_section
 from quorumquake.reports.console import say
 from quorumquake.reports.html import render_page

@@ -9,11 +9,11 @@ from typing import Any, Final
 import numpy as np
 
 from quorumquake.checkers.run.stats import Outage, by_kind
-from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.text import count, duration, instant, period, printable
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import InjectedFault, in_force
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.leaders import LeaderChange
 from quorumquake.reports import fault_wording
 from quorumquake.reports.fault_wording import fault_names
 from quorumquake.reports.leaders import LeaderMove, Term, leader_moves, leader_terms, leaders_words

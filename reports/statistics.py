@@ -25,13 +25,13 @@ from quorumquake.checkers.run.stats import (
 )
 from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.checkers.run.write_outages import WRITE_OUTAGE, write_outage_in
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.outcomes.comparison import WRITES_DOWN
+from quorumquake.harness.records.results import Results
 
 Frame = Any  # a ``pandas.DataFrame``, whose types pyright cannot follow
 Series = Any  # a ``pandas.Series``

@@ -7,10 +7,10 @@ from typing import Final
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.op import STORM
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.storm_record import read_storm
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.storm.entries import read_storm
 
 _SHOWN: Final = 10  # suspects
 _ROWS: Final = {

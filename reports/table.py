@@ -8,10 +8,10 @@ import msgspec
 
 from quorumquake.checkers.table.checker import Tally
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.reach import ENGINE_READS
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.selects import KIND_WORDS, TABLE
 from quorumquake.harness.core.text import count, listed, printable
+from quorumquake.harness.records.reach import ENGINE_READS
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.table.selects import KIND_WORDS, TABLE
 
 _TEMPLATE: Final = """\
 {{ parts.table(["what", "times"], rows) }}

@@ -14,8 +14,6 @@ from quorumquake.checkers.models import weakest_broken
 from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.harness.core.command_text import command_text
-from quorumquake.harness.core.leaders import LeaderChange
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import (
     count,
     duration,
@@ -31,6 +29,8 @@ from quorumquake.harness.history.kept_data import describe_kept_data
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.harness.records.leaders import LeaderChange
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.advisory import finding_sentence
 from quorumquake.reports.anomaly_text import (
     LONGEST_NOTE,

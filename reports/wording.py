@@ -22,14 +22,14 @@ from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.harness.config.cluster_choice import parse_cluster
-from quorumquake.harness.core.losses import is_permitted_loss
 from quorumquake.harness.core.op import CommitMode, ServedAs
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, either, listed, lower_first, printable, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Incident, Verdict
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.server_exits import ServerExit, equal_failures
+from quorumquake.harness.records.losses import is_permitted_loss
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.advisory import reported_words
 from quorumquake.reports.blame import culprit_words, origin_words
 from quorumquake.reports.known import known_labels, recognition_words

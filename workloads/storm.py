@@ -12,7 +12,7 @@ from quorumquake.cluster.api.raft import MESSAGE_NAMES
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.interfaces import WorkloadOption
 from quorumquake.harness.core.op import STORM
-from quorumquake.harness.core.storm_steps import PARTS, StormStep, parse_program
+from quorumquake.harness.records.storm.steps import PARTS, StormStep, parse_program
 from quorumquake.workloads.parts.base import read_share
 from quorumquake.workloads.parts.client import Key, Keyspace
 from quorumquake.workloads.register import Register

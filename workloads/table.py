@@ -17,8 +17,8 @@ from quorumquake.harness.core.generators import phases
 from quorumquake.harness.core.interfaces import Generator, WorkloadOption
 from quorumquake.harness.core.op import READ, Op
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.core.selects import SELECT, TABLE, Query, is_select
-from quorumquake.harness.core.table_keys import index_key
+from quorumquake.harness.records.table.keys import index_key
+from quorumquake.harness.records.table.selects import SELECT, TABLE, Query, is_select
 from quorumquake.workloads.bank import Bank, FinalBankReads
 from quorumquake.workloads.parts.bank_record import initial_record
 from quorumquake.workloads.parts.base import TARGETS, read_share

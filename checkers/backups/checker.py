@@ -13,12 +13,12 @@ from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.feed.checker import thinned
 from quorumquake.checkers.feed.copy import balance_in
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.harness.core import backups
-from quorumquake.harness.core.feed import Began, Complete, Stuck
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.record import Entries, UnusableRecord
 from quorumquake.harness.core.text import count, instant, printable
 from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.records import backups
+from quorumquake.harness.records.feed import Began, Complete, Stuck
 
 T = TypeVar("T")
 

@@ -14,10 +14,10 @@ from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.feed.findings import shown
 from quorumquake.checkers.mentions import naming
 from quorumquake.checkers.progress.checker import add_timed
-from quorumquake.harness.core.backups import Found, Ingested, Restored, Sum, Summed, View, crc64, crc_and_size
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.feed import ABSENT
 from quorumquake.harness.core.text import count, instant, listed, printable
+from quorumquake.harness.records.backups import Found, Ingested, Restored, Sum, Summed, View, crc64, crc_and_size
+from quorumquake.harness.records.feed import ABSENT
 
 
 class CopyCheck:

@@ -15,10 +15,10 @@ from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.feed.findings import shown
 from quorumquake.checkers.mentions import of_write
 from quorumquake.checkers.progress.checker import add_timed
-from quorumquake.harness.core.backups import POLL_MS, Announced, Entry, Flushed, Span, StoredRow, Waited
 from quorumquake.harness.core.facts import NO_FACTS, Facts
-from quorumquake.harness.core.feed import ABSENT, END, Tick
 from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.records.backups import POLL_MS, Announced, Entry, Flushed, Span, StoredRow, Waited
+from quorumquake.harness.records.feed import ABSENT, END, Tick
 
 MISSING: Final = "log-backup-missing-write"
 # Its kinds. The timestamps of the first are the announced checkpoint, and the commit_ts of the first missing write.

@@ -10,8 +10,8 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from quorumquake.checkers.commits import COMMIT_TS, LAST_TS, Commits, Write
-from quorumquake.harness.core.backups import Entry, Flushed, Settled, StoredRow
-from quorumquake.harness.core.feed import ABSENT, Attempt, Began, Outcome
+from quorumquake.harness.records.backups import Entry, Flushed, Settled, StoredRow
+from quorumquake.harness.records.feed import ABSENT, Attempt, Began, Outcome
 
 
 class Versions:

@@ -25,15 +25,15 @@ from quorumquake.checkers.drill.service import (
 )
 from quorumquake.checkers.drill.steps import steps_of
 from quorumquake.checkers.payments.audit import audit_of
-from quorumquake.harness.core.disasters import DISASTERS
-from quorumquake.harness.core.drill_record import DRILL, Begin, Ended, Entry, Started
-from quorumquake.harness.core.drill_table import DRILL_CHECKER, Row, Table
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import READ
 from quorumquake.harness.core.text import count, listed, lower_first, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.drill.disasters import DISASTERS
+from quorumquake.harness.records.drill.entries import DRILL, Begin, Ended, Entry, Started
+from quorumquake.harness.records.drill.table import DRILL_CHECKER, Row, Table
 
 _MOST_DUE: Final = 1_000_000  # payments that never began; each one takes memory
 _CONTEXT_NS: Final = 30 * SECOND  # before a fault; these operations show how fast each region was

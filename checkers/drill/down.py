@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 from quorumquake.checkers.drill.attempts import NEVER
 from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
 from quorumquake.checkers.drill.outages import SHORTEST, Outage, Region, find_outages, overlapping_joined
-from quorumquake.harness.core.drill_table import Down, Seconds
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.drill.table import Down, Seconds
 
 _LATE: Final = 3 * SECOND  # an outage that begins so long after its fault gets a remark
 _COARSE_S: Final = 5.0  # and so does a blind spot of this length

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorumquake.harness.core.drill_record import Ended, Started
-from quorumquake.harness.core.drill_table import Seconds
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import ERROR_IN_FORCE, read_faults
+from quorumquake.harness.records.drill.entries import Ended, Started
+from quorumquake.harness.records.drill.table import Seconds
 
 _WITH_STEPS: Final = ("rolling-restart", "upgrade")
 

@@ -10,8 +10,8 @@ import numpy as np
 from quorumquake.checkers.drill.attempts import Attempts
 from quorumquake.checkers.payments.audit import Audit
 from quorumquake.harness.core.arrays import Mask
-from quorumquake.harness.core.drill_table import Transfers
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.drill.table import Transfers
 
 _IDS: Final = 100  # that are listed
 _BEFORE_NS: Final = 5 * SECOND  # a fault can destroy what was acknowledged just before it

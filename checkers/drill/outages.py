@@ -22,8 +22,8 @@ import numpy as np
 
 from quorumquake.checkers.drill.attempts import NEVER, Attempts
 from quorumquake.harness.core.arrays import Longs, Mask
-from quorumquake.harness.core.drill_record import Regions
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.drill.entries import Regions
 
 SHORTEST: Final = SECOND
 FEWEST: Final = 3

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from quorumquake.harness.core.disaster_record import Apart, DisasterEntry, Done, Recovered, State, Struck
-from quorumquake.harness.core.disasters import DISASTERS
-from quorumquake.harness.core.drill_record import (
+from quorumquake.harness.core.record import UnusableRecord
+from quorumquake.harness.records.drill.disaster_entries import Apart, DisasterEntry, Done, Recovered, State, Struck
+from quorumquake.harness.records.drill.disasters import DISASTERS
+from quorumquake.harness.records.drill.entries import (
     DRILL,
     Baseline,
     Begin,
@@ -19,8 +20,7 @@ from quorumquake.harness.core.drill_record import (
     Started,
     Strain,
 )
-from quorumquake.harness.core.drill_table import FAILURES
-from quorumquake.harness.core.record import UnusableRecord
+from quorumquake.harness.records.drill.table import FAILURES
 
 _RATES: Final = (1e-6, 1e6)  # payments a second
 

@@ -11,10 +11,10 @@ import numpy as np
 from quorumquake.checkers.drill.attempts import Attempts
 from quorumquake.checkers.drill.outages import SHORTEST, Outage
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.drill_record import Strain
-from quorumquake.harness.core.drill_table import HARNESS_LIMIT, Second, Service
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.records.drill.entries import Strain
+from quorumquake.harness.records.drill.table import HARNESS_LIMIT, Second, Service
 
 _SAMPLES: Final = {0.5: 10, 0.99: 100}  # that each quantile needs
 _NOTABLE_SHARE: Final = 0.01  # of the payments; more than this would change p99

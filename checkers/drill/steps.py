@@ -11,11 +11,11 @@ from typing import Final
 from quorumquake.checkers.drill.down import Downtime
 from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
 from quorumquake.checkers.drill.record import DrillRecord
-from quorumquake.harness.core.drill_record import Event, Regions, Started
-from quorumquake.harness.core.drill_table import Seconds, Step
 from quorumquake.harness.core.durations import parse_duration
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.drill.entries import Event, Regions, Started
+from quorumquake.harness.records.drill.table import Seconds, Step
 
 _SILENCES_STORE: Final = ("store-dies", "store-freezes", "store-cut-off", "zone-lost")
 _SILENCES_PD: Final = ("pd-dies", "pd-cut-off", "zone-lost")

@@ -19,13 +19,13 @@ from quorumquake.checkers.feed.deliveries import Deliveries, report_missing
 from quorumquake.checkers.feed.findings import Findings
 from quorumquake.checkers.feed.subscriptions import Progress, Subscription
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.harness.core import feed
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.record import Entries, UnusableRecord
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records import feed
 from quorumquake.harness.system.tuning import no_garbage_collection
 
 NAME: Final = "change-feed"

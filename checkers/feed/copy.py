@@ -14,7 +14,7 @@ from quorumquake.checkers.commits import COMMIT_TS, Write
 from quorumquake.checkers.feed.deliveries import check_old_value, origin_of
 from quorumquake.checkers.feed.findings import Findings, shown
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.feed import ABSENT, Began, Read, Row
+from quorumquake.harness.records.feed import ABSENT, Began, Read, Row
 
 _BALANCE: Final = re.compile(r"'balance':(-?\d+),")  # at the head of an account's record
 

@@ -11,7 +11,7 @@ from quorumquake.checkers.feed.findings import Findings, shown
 from quorumquake.checkers.feed.subscriptions import Subscription
 from quorumquake.checkers.mentions import naming, of_write
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.feed import ABSENT, Outcome, Row
+from quorumquake.harness.records.feed import ABSENT, Outcome, Row
 
 
 class Deliveries:

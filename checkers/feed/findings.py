@@ -6,9 +6,9 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.feed import ABSENT
 from quorumquake.harness.core.op import INVOKE
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.feed import ABSENT
 
 
 def shown(value: str) -> str:

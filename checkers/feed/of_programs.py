@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from quorumquake.checkers.feed.checker import anomalies_in
-from quorumquake.harness.core import feed
-from quorumquake.harness.core.steps import INITIAL, FeedStream, StepOutcome
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.records import feed
+from quorumquake.harness.records.fuzz.steps import INITIAL, FeedStream, StepOutcome
 
 Told = Sequence[feed.Attempt | feed.Outcome]
 

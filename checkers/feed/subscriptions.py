@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.feed import END, Opened, Row
+from quorumquake.harness.records.feed import END, Opened, Row
 
 
 class Subscription:

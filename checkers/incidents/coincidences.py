@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.checkers.incidents.raft_scope import relay_words
-from quorumquake.harness.core.disasters import DISASTER
-from quorumquake.harness.core.losses import FORBIDDEN_LOSSES
 from quorumquake.harness.core.text import count, listed, printable, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.fault_table import WHILE_HELD, kind_row
 from quorumquake.harness.history.faults import InjectedFault, in_force
+from quorumquake.harness.records.drill.disasters import DISASTER
+from quorumquake.harness.records.losses import FORBIDDEN_LOSSES
 
 _NAMED: Final = 3  # faults, or nodes of one
 _ROLES: Final = {"region-leader": ", a region's leader,", "pd-leader": ", the leader of PD,"}

@@ -20,12 +20,12 @@ from quorumquake.checkers.incidents.sentences import IncidentNarrator, has_times
 from quorumquake.checkers.incidents.sources import calls_at, read_versions
 from quorumquake.checkers.incidents.symptoms import NEAR_NS, SymptomGroup, find_groups
 from quorumquake.checkers.incidents.versions import TracedVersions
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 
 MOST_WEIGHT: Final = 120_000  # of the operations that are read: each weighs 4, and 1 more for each of its rows
 MOST_INCIDENTS: Final = 20

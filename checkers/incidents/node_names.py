@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address
 from typing import Any, Final
 
-from quorumquake.harness.core.disasters import DISASTER
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.drill.disasters import DISASTER
 
 _TABLES: Final = ("nodes", "advertised")  # in the description of a cluster; each has HOST:PORT by name
 _OURS: Final = re.compile(r"(pd|kv)(\d{1,4})")

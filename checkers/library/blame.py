@@ -20,13 +20,13 @@ from quorumquake.checkers.known import are_allowed
 from quorumquake.checkers.library.mistakes import TAP, NotedMistake
 from quorumquake.checkers.run.recovery import OF_REPLICAS
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.mistakes import UNWATCHED, Mistake
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, READ, READBACK, STALE_READ, transactions_in
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INVOKE_CODE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.library import UNWATCHED, Mistake
+from quorumquake.harness.records.results import Results
 
 CLIENT_DAMAGE: Final = "client-damage"  # the name of an anomaly that the library can have caused
 EXCUSED: Final = "the client's mistakes can explain its anomalies, which may hide others"

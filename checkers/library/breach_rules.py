@@ -7,7 +7,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from quorumquake.checkers.library.facts import Facts, Fate, Grant
-from quorumquake.harness.core.mistakes import PROTOCOL_BREACH
+from quorumquake.harness.records.library import PROTOCOL_BREACH
 
 
 class Breach(Facts, frozen=True):

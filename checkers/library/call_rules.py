@@ -11,8 +11,8 @@ import msgspec
 
 from quorumquake.checkers.library.breach_rules import AnyBreach
 from quorumquake.checkers.library.facts import Facts, Grant
-from quorumquake.harness.core.mistakes import ENOUGH_TRIES, UNRESOLVED_LOCK, WRONG_RESULT, WRONG_WRITE
 from quorumquake.harness.core.time import LOGICAL_BITS
+from quorumquake.harness.records.library import ENOUGH_TRIES, UNRESOLVED_LOCK, WRONG_RESULT, WRONG_WRITE
 
 _NEWEST: Final = 2**63 - 1  # a timestamp from here on means "the newest version", and is no time
 

@@ -14,11 +14,11 @@ from quorumquake.checkers.store.old_reads import mentions
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import without_numbers
-from quorumquake.harness.core.mistakes import DRIVER_FAILURE, TAP_FAILURE, UNWATCHED, Mistake
 from quorumquake.harness.core.op import CLIENT_MISTAKES
 from quorumquake.harness.core.text import count, instant, listed
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.library import DRIVER_FAILURE, TAP_FAILURE, UNWATCHED, Mistake
 
 TAP: Final = "relay"  # the verdict on what the tap has seen, by the name that stored results have
 NO_TAP: Final = "aborted reads were not checked, because no tap watched the library"

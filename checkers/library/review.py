@@ -10,9 +10,9 @@ import msgspec
 from quorumquake.checkers.library.breach_rules import AnyBreach
 from quorumquake.checkers.library.call_rules import AnyCall
 from quorumquake.checkers.library.mistakes import NotedMistake
-from quorumquake.harness.core.mistakes import WRONG_RESULT, Mistake, harm_of
 from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.records.library import WRONG_RESULT, Mistake, harm_of
 
 ACCUSATIONS: Final = "accusations"  # the name of the verdict
 WITHDRAWN: Final = "withdrawn"  # in its details: their number

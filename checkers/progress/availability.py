@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorumquake.harness.core.probes import Sweep
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.stalls.probes import Sweep
 
 MOST_ROWS: Final = 24
 MOST_SPANS: Final = 200  # of a row

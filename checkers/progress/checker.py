@@ -23,7 +23,13 @@ from quorumquake.checkers.progress.explain import (
 from quorumquake.checkers.progress.stalls import Stall, StallFinder
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.probes import (
+from quorumquake.harness.core.record import Entries, UnusableRecord
+from quorumquake.harness.core.text import count, printable
+from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.history.history import History
+from quorumquake.harness.records.stalls.probes import (
     PROBES,
     WITHOUT_WRITE,
     Begin,
@@ -34,12 +40,6 @@ from quorumquake.harness.core.probes import (
     ReplicaRecords,
     Sweep,
 )
-from quorumquake.harness.core.record import Entries, UnusableRecord
-from quorumquake.harness.core.text import count, printable
-from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.harness.core.verdict import Verdict
-from quorumquake.harness.history.faults import faults_of
-from quorumquake.harness.history.history import History
 
 NAME: Final = "progress"
 DIVERGED: Final = "diverged-records"

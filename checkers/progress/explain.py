@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from quorumquake.checkers.progress.promise import OF_ONE_MEMBER
 from quorumquake.checkers.progress.stalls import Stall
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.probes import WITHOUT_WRITE, Attempt, FirstLook, Kind, ReplicaState
 from quorumquake.harness.core.text import instant, listed, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.records.stalls.probes import WITHOUT_WRITE, Attempt, FirstLook, Kind, ReplicaState
 
 _SYMPTOMS: Final[dict[Kind, str]] = {
     "timestamps": "PD gave no current timestamp",

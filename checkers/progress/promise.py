@@ -9,8 +9,8 @@ import itertools
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from quorumquake.harness.core.probes import Attempt, Conditions, ReplicaState, Sweep
 from quorumquake.harness.core.text import listed
+from quorumquake.harness.records.stalls.probes import Attempt, Conditions, ReplicaState, Sweep
 
 PROMPT_MS: Final = 1_000  # for a server's answer to another call, and for the harness's own waits
 

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from quorumquake.checkers.progress.promise import Circumstances
-from quorumquake.harness.core.probes import Attempt, Conditions, Subject, Sweep
 from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.records.stalls.probes import Attempt, Conditions, Subject, Sweep
 
 LIBRARY_FAILURES: Final = 5  # operations that must begin and fail while direct requests succeed
 

@@ -14,11 +14,11 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import SETTLE, STORM
-from quorumquake.harness.core.storm_record import STORM_RECORD, RangeProgram, read_storm
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.storm.entries import STORM_RECORD, RangeProgram, read_storm
 
 # The fields identify an event, which all replicas log, and log again after a restart.
 _LOGGED: Final = {

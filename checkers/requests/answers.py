@@ -24,7 +24,7 @@ from quorumquake.checkers.requests.locks import wrong_locks
 from quorumquake.checkers.requests.obstacles import missed_obstacles
 from quorumquake.checkers.requests.state import State
 from quorumquake.checkers.store.programs import Violation
-from quorumquake.harness.core.requests import HIGHEST, Message, Sent
+from quorumquake.harness.records.fuzz.requests import HIGHEST, Message, Sent
 
 _EXISTS: Final = "a value"  # stands for the value in an answer that has only keys
 

@@ -6,8 +6,8 @@ import itertools
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from quorumquake.harness.core.requests import UNKNOWN_FIELD, Message, Sent
-from quorumquake.harness.core.steps import StepOutcome
+from quorumquake.harness.records.fuzz.requests import UNKNOWN_FIELD, Message, Sent
+from quorumquake.harness.records.fuzz.steps import StepOutcome
 
 _WORDING: Final = ("retryable", "abort", "error")  # where these are texts, only their presence has a meaning
 _IGNORED: Final = (

@@ -11,7 +11,7 @@ from typing import Final
 
 from quorumquake.checkers.requests.history import LOCKING, READS, Fault, errors_in, shown, start_of
 from quorumquake.checkers.requests.state import SHARING, State, action_of, may_wait, outcomes_in
-from quorumquake.harness.core.requests import CHECK, HIGHEST, UNKNOWN_FIELD, Message, Sent
+from quorumquake.harness.records.fuzz.requests import CHECK, HIGHEST, UNKNOWN_FIELD, Message, Sent
 
 _NO_CAUSE: Final = "The store refused {} with the error {}, but no earlier request gives it a reason."
 

@@ -24,8 +24,8 @@ from quorumquake.checkers.requests.history import ABSENT, Exchange, History, sho
 from quorumquake.checkers.requests.state import State
 from quorumquake.checkers.store.programs import FEED_STALLED, Violation
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.feed import Attempt, Opened, Outcome, Row, RowKind
-from quorumquake.harness.core.requests import Message
+from quorumquake.harness.records.feed import Attempt, Opened, Outcome, Row, RowKind
+from quorumquake.harness.records.fuzz.requests import Message
 
 _KINDS: Final[dict[str, RowKind]] = {
     "PREWRITE": "prewrite",

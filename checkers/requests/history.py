@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from quorumquake.harness.core.requests import CHECK, Message, Sent
-from quorumquake.harness.core.steps import ABSENT, StepOutcome
+from quorumquake.harness.records.fuzz.requests import CHECK, Message, Sent
+from quorumquake.harness.records.fuzz.steps import ABSENT, StepOutcome
 
 _CHANGES: Final = ("Put", "Insert", "Del")
 READS: Final = ("KvGet", "KvBatchGet", "KvScan")

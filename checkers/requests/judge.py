@@ -16,9 +16,9 @@ from quorumquake.checkers.requests.raw import judge_raw
 from quorumquake.checkers.requests.transactions import judge_records, judge_transactions
 from quorumquake.checkers.store.programs import STUCK, Violation
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.requests import UNANSWERED
-from quorumquake.harness.core.steps import StepOutcome, Trace
 from quorumquake.harness.core.text import printable
+from quorumquake.harness.records.fuzz.requests import UNANSWERED
+from quorumquake.harness.records.fuzz.steps import StepOutcome, Trace
 
 CHANGE: Final = "change"
 OTHER_BUILD: Final = "the build of --against"

@@ -16,7 +16,7 @@ from typing import Final
 
 from quorumquake.checkers.requests.history import Fault, errors_in, start_of
 from quorumquake.checkers.requests.state import PESSIMISTIC, Lock, State, may_wait
-from quorumquake.harness.core.requests import HIGHEST, MILLISECOND_TS, Message, Sent
+from quorumquake.harness.records.fuzz.requests import HIGHEST, MILLISECOND_TS, Message, Sent
 
 _EXPIRING: Final = ("TTLExpireRollback", "TTLExpirePessimisticRollback")
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 
 from quorumquake.checkers.requests.history import LOCKING, Fault, errors_in, start_of
 from quorumquake.checkers.requests.state import SHARING, State, action_of, may_wait
-from quorumquake.harness.core.requests import CHECK, Message, Sent
+from quorumquake.harness.records.fuzz.requests import CHECK, Message, Sent
 
 
 def missed_obstacles(state: State, sent: Sent) -> Iterator[Fault]:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.requests.history import Exchange
 from quorumquake.checkers.store.programs import Violation
-from quorumquake.harness.core.requests import UNKNOWN_FIELD, Message
+from quorumquake.harness.records.fuzz.requests import UNKNOWN_FIELD, Message
 
 DELETE_MARK: Final = "the lifetime of a delete mark"  # see docs/findings/deleted-key-ttl.md
 _LONGEST_PROGRAM_S: Final = 3600

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from quorumquake.checkers.requests.history import ABSENT, History, Version, start_of
-from quorumquake.harness.core.requests import CHECK, HIGHEST, Message, Sent
+from quorumquake.harness.records.fuzz.requests import CHECK, HIGHEST, Message, Sent
 
 PESSIMISTIC: Final = "PessimisticLock"
 SHARING: Final = ("SharedLock", "SharedPessimisticLock")

@@ -20,7 +20,7 @@ from typing import Final
 
 from quorumquake.checkers.requests.history import CHECK, History, Txn, shown, start_of
 from quorumquake.checkers.store.programs import Violation
-from quorumquake.harness.core.requests import Sent
+from quorumquake.harness.records.fuzz.requests import Sent
 
 _RECORD_TYPES: Final = {"Put": "Put", "Insert": "Put", "Del": "Del", "Lock": "Lock", "SharedLock": "Lock"}
 _ROLLED_BACK: Final = (None, "TTLExpireRollback", "LockNotExistRollback")

@@ -18,9 +18,9 @@ from quorumquake.checkers.rules.members import Membership, check_elections, chec
 from quorumquake.checkers.rules.messages import MessageReader
 from quorumquake.checkers.rules.replay import replay
 from quorumquake.checkers.rules.transactions import Transactions
-from quorumquake.harness.core.rules import RuleResults
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.store_message import Batch
+from quorumquake.harness.records.rules import RuleResults
 from quorumquake.harness.system.tuning import no_garbage_collection
 
 PART_MESSAGES: Final = 1_200_000  # a longer record is checked in parts, which limits the memory

@@ -9,8 +9,8 @@ from typing import Final
 from quorumquake.checkers.rules.catalogue import RULES
 from quorumquake.checkers.rules.wording import client_key, message_line
 from quorumquake.harness.core.broken_rule import Breach, BrokenRule, Sighting
-from quorumquake.harness.core.rules import RuleCount, RuleResults
 from quorumquake.harness.history.store_message import Message
+from quorumquake.harness.records.rules import RuleCount, RuleResults
 
 _KEPT: Final = 200  # breaches of one rule and cause
 _KEPT_OF_ONE: Final = 4  # of those, for one transaction

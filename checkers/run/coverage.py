@@ -21,7 +21,6 @@ from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.run.fault_proofs import FaultProofs
 from quorumquake.checkers.run.stats import clients_work, outcomes
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.disasters import DISASTER, SITE_LINK
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import NEMESIS, OPEN_US, READ, WORKLOAD_ERROR, transactions_in
 from quorumquake.harness.core.time import SECOND, merge_spans
@@ -32,6 +31,7 @@ from quorumquake.harness.history.fault_table import OUTAGE, OUTAGE_KINDS
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_notes import count_request_faults
+from quorumquake.harness.records.drill.disasters import DISASTER, SITE_LINK
 
 LEAST_PER_S: Final = 2  # successful operations in the main phase, on average
 TOO_FEW_IN_MAIN: Final = "successful operations in the main phase"  # part of the reason for that unknown verdict

@@ -24,7 +24,6 @@ from quorumquake.checkers.run.write_outages import RegionWrites, write_outage_de
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import AT, PART, READBACK, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, open_history, sha256_of
 from quorumquake.harness.history.faults import faults_of
@@ -33,6 +32,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.reader import read
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.records.results import Results
 
 _STEP: Final = math.log(1.02)  # between two buckets of latencies
 

@@ -14,10 +14,10 @@ import msgspec
 from quorumquake.checkers.invariants import Finding, Suspected, Undecided
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import SETTLE, Op
-from quorumquake.harness.core.settling import SettleResult
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.stalls.settling import SettleResult
 
 NAME: Final = "settling"
 MOST_NAMED: Final = 3  # in the verdict; the history has all

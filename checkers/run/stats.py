@@ -12,7 +12,6 @@ from numpy.typing import NDArray
 
 from quorumquake.checkers.arrays import calls_of, distinct, f_code, grouped
 from quorumquake.harness.core.arrays import Longs, Mask
-from quorumquake.harness.core.disasters import DISASTER
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import DUE, READBACK
 from quorumquake.harness.core.time import SECOND
@@ -21,6 +20,7 @@ from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_COD
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_notes import REQUEST_ROUND
+from quorumquake.harness.records.drill.disasters import DISASTER
 
 NOTABLE_NS: Final = SECOND  # shorter outages are not reported
 _NEVER: Final = np.iinfo(np.int64).max

@@ -22,10 +22,10 @@ from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.run.stats import NOTABLE_NS, Stats, forced_recoveries
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import FAIL, READBACK, SET_UP, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 
 WRITE_OUTAGE: Final = "write_outage"  # in the details of ``Stats``
 ALL: Final = -1

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from quorumquake.harness.core.known import link_label
-from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.text import listed
+from quorumquake.harness.records.shipped import shipped_findings
 
 BACKUP_BUGS: Final = ("checkpoint-during-flush", "backup-without-peer-panic", "log-resume-panic")
 

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from quorumquake.harness.core import feed
+from quorumquake.harness.records import feed
 
 
 class Version(NamedTuple):

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from quorumquake.harness.core.known import link_label
-from quorumquake.harness.core.shipped import shipped_findings
+from quorumquake.harness.records.shipped import shipped_findings
 
 FEED_PANICS: Final = ("feed-partial-region-panic", "feed-stale-lock-panic")
 

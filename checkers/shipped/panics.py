@@ -12,12 +12,12 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from quorumquake.checkers.shipped.record import RunRecord
-from quorumquake.harness.core.selects import SELECT, is_select
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.server_exits import DISK_FULL
 from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.harness.records.table.selects import SELECT, is_select
 
 _LOGGED_AT: Final = re.compile(r"\d{4}/\d\d/\d\d [\d:.]+ [+-][\d:]+")
 _CONTEXT_REGION: Final = re.compile(r"\bregion_id=>(\d+)")  # releases up to 8.5 log no context

@@ -18,8 +18,7 @@ from quorumquake.checkers.shipped.stale_old_value import WRONG_OLD_VALUE, sent_c
 from quorumquake.checkers.store.lost_locks import LOST_LOCK
 from quorumquake.checkers.store.programs import CRASH, STUCK, Violation, judge
 from quorumquake.harness.core.known import Recognition, contains
-from quorumquake.harness.core.shipped import shipped_findings
-from quorumquake.harness.core.steps import (
+from quorumquake.harness.records.fuzz.steps import (
     ABSENT,
     READS,
     UNDONE,
@@ -31,6 +30,7 @@ from quorumquake.harness.core.steps import (
     StepOutcome,
     Trace,
 )
+from quorumquake.harness.records.shipped import shipped_findings
 
 _UNPROTECTED: Final = "unprotected-rollback"
 _PANIC: Final = "txn record found but not expected"

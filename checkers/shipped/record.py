@@ -9,7 +9,6 @@ from functools import cached_property
 from quorumquake.checkers.register.raw import FOUND, READS
 from quorumquake.checkers.shipped.feed_index import FeedIndex
 from quorumquake.harness.core.broken_rule import BrokenRule
-from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.core.op import ATTEMPTS, FAIL, OK, Op
 from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.history.columns import INVOKE_CODE
@@ -17,6 +16,7 @@ from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.feed import FEED
 
 
 @dataclass

@@ -27,12 +27,12 @@ from quorumquake.checkers.shipped.panics import (
 from quorumquake.checkers.shipped.record import RunRecord, was_refused_in_retry
 from quorumquake.checkers.shipped.stale_old_value import sent_cached_value_in_run
 from quorumquake.harness.core.broken_rule import FORGOTTEN_LOCK, BrokenRule
-from quorumquake.harness.core.disasters import SMALL_GAP
 from quorumquake.harness.core.known import Recognition, contains
 from quorumquake.harness.core.op import CLIENT_SAID, COMMIT_DEADLINE_US, transactions_in
-from quorumquake.harness.core.shipped import ShippedFinding, shipped_findings
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.harness.records.drill.disasters import SMALL_GAP
+from quorumquake.harness.records.shipped import ShippedFinding, shipped_findings
 
 _UNPROTECTED: Final = "unprotected-rollback"
 _EMPTY_MANIFEST: Final = "[PD:leveldb:ErrLevelDBOpen]leveldb: manifest corrupted (field 'comparer'): missing"

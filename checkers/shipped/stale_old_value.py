@@ -17,9 +17,9 @@ from quorumquake.checkers.shipped.feed_index import SentRow, Version
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.store.program_replay import ProgramTxn, replay
 from quorumquake.checkers.store.programs import judge
-from quorumquake.harness.core.steps import INITIAL, FeedEvent, FeedStream, StepOutcome, Trace
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.harness.records.fuzz.steps import INITIAL, FeedEvent, FeedStream, StepOutcome, Trace
 
 WRONG_OLD_VALUE: Final = "feed-wrong-old-value"
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from quorumquake.harness.core.steps import UNDONE, Trace
+from quorumquake.harness.records.fuzz.steps import UNDONE, Trace
 
 LOST_LOCK: Final = "lost-lock"
 

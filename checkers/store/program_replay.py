@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from quorumquake.harness.core.feed import Attempt, Outcome
-from quorumquake.harness.core.steps import (
+from quorumquake.harness.records.feed import Attempt, Outcome
+from quorumquake.harness.records.fuzz.steps import (
     ABSENT,
     READS,
     SCANS,

@@ -38,7 +38,7 @@ from quorumquake.checkers.feed.of_programs import judge_streams
 from quorumquake.checkers.store.lost_locks import LOST_LOCK, find_lost_lock
 from quorumquake.checkers.store.program_replay import ProgramTxn, ReturnedValue, replay
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.steps import (
+from quorumquake.harness.records.fuzz.steps import (
     ABSENT,
     INITIAL,
     LOCKS,

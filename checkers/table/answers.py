@@ -7,9 +7,9 @@ from collections import Counter
 from typing import NamedTuple
 
 from quorumquake.checkers.table.ledger import Accounts
-from quorumquake.harness.core.selects import Part, Query
-from quorumquake.harness.core.table_keys import TABLE_PREFIX, index_key, row_key
 from quorumquake.harness.core.text import count
+from quorumquake.harness.records.table.keys import TABLE_PREFIX, index_key, row_key
+from quorumquake.harness.records.table.selects import Part, Query
 
 Row = tuple[int, ...]
 

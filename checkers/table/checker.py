@@ -18,10 +18,19 @@ from quorumquake.checkers.table.ledger import Accounts, Ledger, Transfer
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import FAIL, OK, Op
-from quorumquake.harness.core.selects import KIND_WORDS, PARTS, SELECT, TABLE, Part, Query, is_select, kind_words
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.table.selects import (
+    KIND_WORDS,
+    PARTS,
+    SELECT,
+    TABLE,
+    Part,
+    Query,
+    is_select,
+    kind_words,
+)
 
 WRONG_ANSWERS: Final = ("wrong-rows", "wrong-index", "wrong-sum", "stale-cache", "damaged-answer")
 MOST_IN_DOUBT: Final = 8  # transfers; the checker tries each combination of their outcomes

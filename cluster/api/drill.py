@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol
 
-from quorumquake.harness.core.probes import ReplicaState
-from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.records.stalls.bound import Timers
+from quorumquake.harness.records.stalls.probes import ReplicaState
 
 PD_GROUP: Final = 0  # stands for the Raft group of PD's members, where a region's id is expected
 SLOW_SCORE: Final = 80  # from this score on, PD gives a store no leaders, and evicts no other one

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
 import msgspec
 
 from quorumquake.cluster.api import Cluster, Evidence, OnStep
-from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.records.stalls.bound import Timers
 
 if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none of these
     from quorumquake.cluster.api.backups import BackupFolder
@@ -22,10 +22,10 @@ if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none
     from quorumquake.cluster.connections.proxy import Proxy
     from quorumquake.cluster.hosts.inventory.file import HostsFile
     from quorumquake.cluster.hosts.pods.api import Namespace
-    from quorumquake.harness.core.leaks import Reading
-    from quorumquake.harness.core.reach import Reach
-    from quorumquake.harness.core.usage import Usage
     from quorumquake.harness.history.kept_data import KeptData
+    from quorumquake.harness.records.leaks import Reading
+    from quorumquake.harness.records.reach import Reach
+    from quorumquake.harness.records.usage import Usage
 
 
 class Facilities(msgspec.Struct, frozen=True, kw_only=True):

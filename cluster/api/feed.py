@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Literal, NamedTuple, Protocol
 
-from quorumquake.harness.core.feed import RowKind
+from quorumquake.harness.records.feed import RowKind
 
 
 class FeedRow(NamedTuple):

@@ -8,8 +8,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.api.stalls import Answer, Probes, Route
-from quorumquake.harness.core.probes import Comparison, ReplicaRecords, ReplicaState
 from quorumquake.harness.core.time import Clock
+from quorumquake.harness.records.stalls.probes import Comparison, ReplicaRecords, ReplicaState
 from quorumquake.harness.system.aio import all_of
 
 _KEPT_KEYS: Final = 3  # for each pair of replicas

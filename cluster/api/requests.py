@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.core.table_keys import table_key_name
+from quorumquake.harness.records.table.keys import table_key_name
 
 # The kinds of requests. ``write`` is one of RawKV; the last two concern the lock of another transaction.
 REQUEST_KINDS: Final = "read scan write lock prewrite commit rollback heartbeat status-check resolution".split()  # noqa: SIM905

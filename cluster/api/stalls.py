@@ -10,7 +10,7 @@ from typing import Literal, Protocol
 
 import msgspec
 
-from quorumquake.harness.core.probes import LockState, ReplicaRecords, ReplicaState
+from quorumquake.harness.records.stalls.probes import LockState, ReplicaRecords, ReplicaState
 
 Outcome = Literal[
     "served",  # also a write conflict, which proves that the key takes writes

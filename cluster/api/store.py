@@ -12,8 +12,8 @@ from typing import Final, Literal, Protocol, TypeGuard, TypeVar, runtime_checkab
 import msgspec
 
 from quorumquake.harness.core.op import CommitMode, ReadFrom, ServedAs
-from quorumquake.harness.core.selects import Part, Query
 from quorumquake.harness.core.time import LOGICAL_BITS as LOGICAL_BITS  # noqa: PLC0414 (of the interface)
+from quorumquake.harness.records.table.selects import Part, Query
 
 T = TypeVar("T")
 

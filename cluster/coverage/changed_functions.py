@@ -12,10 +12,10 @@ from typing import Final
 from quorumquake.cluster.coverage.fit import fit_of
 from quorumquake.cluster.coverage.mapping import CoverageMap, Instance, Span, Sum, add
 from quorumquake.cluster.coverage.rust_names import RustName, rust_name
-from quorumquake.harness.core.changed_code import CodeFunction, CodeLine, place
-from quorumquake.harness.core.diffs import ChangedFile, Diff, Edit
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import printable
+from quorumquake.harness.records.changed_code import CodeFunction, CodeLine, place
+from quorumquake.harness.records.diffs import ChangedFile, Diff, Edit
 
 _COMMENT: Final = re.compile(r"\s*(//.*|/\*((?!\*/).)*(\*/)?|\*/|\*( .*)?(?<![;,)])|)\s*")
 _BRACKETS: Final = re.compile(r"[\s(){}\[\];,]*(//.*)?")

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from quorumquake.harness.core.changed_code import ChangedCode, LineCounts, place
+from quorumquake.harness.records.changed_code import ChangedCode, LineCounts, place
 
 
 def add_counts(counts: LineCounts, code: ChangedCode, content: bytes) -> None:

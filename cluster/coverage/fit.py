@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from quorumquake.cluster.coverage.mapping import Instance, Span
 from quorumquake.cluster.coverage.rust_names import rust_name
-from quorumquake.harness.core.diffs import ChangedFile
+from quorumquake.harness.records.diffs import ChangedFile
 
 _TIGHT_SINCE: Final = (1, 95)  # older compilers, such as 1.76, may count the space around a piece as part of it
 _TWO_LETTERS: Final = re.compile(r"\w\w")

@@ -31,8 +31,8 @@ from quorumquake.cluster.connections.tunnels import HandshakeGuard
 from quorumquake.harness.core.credentials import public_url, without_secrets, without_values
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import Clock
-from quorumquake.harness.core.traces import TRACEPARENT, traceparent
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.records.traces import TRACEPARENT, traceparent
 
 T = TypeVar("T")
 

@@ -14,7 +14,7 @@ from quorumquake.cluster.request_model.records import (
     Write,
     message,
 )
-from quorumquake.harness.core.requests import HIGHEST, Message
+from quorumquake.harness.records.fuzz.requests import HIGHEST, Message
 
 
 class Decisions(Records):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorumquake.cluster.request_model.decisions import Decisions
 from quorumquake.cluster.request_model.records import Lock, ModelPanic, Write
-from quorumquake.harness.core.requests import Message
+from quorumquake.harness.records.fuzz.requests import Message
 
 
 class Flashback(Decisions):

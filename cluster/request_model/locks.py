@@ -16,7 +16,7 @@ from quorumquake.cluster.request_model.records import (
     conflict,
     message,
 )
-from quorumquake.harness.core.requests import Message
+from quorumquake.harness.records.fuzz.requests import Message
 
 
 class Granted(NamedTuple):

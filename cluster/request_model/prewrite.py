@@ -17,7 +17,7 @@ from quorumquake.cluster.request_model.records import (
     conflict,
     message,
 )
-from quorumquake.harness.core.requests import HIGHEST, Message
+from quorumquake.harness.records.fuzz.requests import HIGHEST, Message
 
 _SKIP: Final = "SKIP_PESSIMISTIC_CHECK"
 _LOCKED: Final = "DO_PESSIMISTIC_CHECK"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from quorumquake.cluster.request_model.records import Records, message
-from quorumquake.harness.core.requests import END, Message
+from quorumquake.harness.records.fuzz.requests import END, Message
 
 
 class RawEntry(NamedTuple):

@@ -17,7 +17,7 @@ from quorumquake.cluster.request_model.records import (
     message,
     op_field,
 )
-from quorumquake.harness.core.requests import HIGHEST, LONG, Message
+from quorumquake.harness.records.fuzz.requests import HIGHEST, LONG, Message
 
 
 class Reads(Records):

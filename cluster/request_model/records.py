@@ -7,7 +7,7 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from quorumquake.harness.core.requests import END, FIRST, HIGHEST, MILLISECOND_TS, Message
+from quorumquake.harness.records.fuzz.requests import END, FIRST, HIGHEST, MILLISECOND_TS, Message
 
 CHANGES: Final = ("Put", "Del")  # the kinds of locks and records that change a value
 PESSIMISTIC: Final = "PessimisticLock"

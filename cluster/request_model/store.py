@@ -13,7 +13,7 @@ from quorumquake.cluster.request_model.prewrite import Prewrites
 from quorumquake.cluster.request_model.raw import Raw
 from quorumquake.cluster.request_model.reads import Reads
 from quorumquake.cluster.request_model.records import PESSIMISTIC, ModelPanic, Refused, Row, Write
-from quorumquake.harness.core.requests import END, FIRST, Ask, Message, after_pause
+from quorumquake.harness.records.fuzz.requests import END, FIRST, Ask, Message, after_pause
 
 __all__ = ["ModelPanic", "ModelStore"]
 

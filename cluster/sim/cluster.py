@@ -44,9 +44,9 @@ from quorumquake.cluster.sim.stalls import SimProbes
 from quorumquake.cluster.sim.tikv import TikvServer
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
+from quorumquake.harness.records.stalls.bound import Timers
 
 T = TypeVar("T")
 

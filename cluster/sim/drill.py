@@ -12,9 +12,9 @@ from quorumquake.cluster.sim.pd import RAFT_CONFIG as PD_CONFIG
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.stalls import state_of
 from quorumquake.cluster.sim.tikv import TikvServer
-from quorumquake.harness.core.probes import ReplicaState
-from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.stalls.bound import Timers
+from quorumquake.harness.records.stalls.probes import ReplicaState
 
 
 class SimLookout:

@@ -8,7 +8,7 @@ from typing import Final
 from quorumquake.cluster.sim.mvcc import DEFAULT, Batch
 from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.states import ASYNC_FINISHED, LOCK_COMMITTED, LOCK_ROLLED_BACK
-from quorumquake.harness.core.reach import COMPACTIONS, LOCKS_RESOLVED, MERGES, ROWS, SPLITS, Reach
+from quorumquake.harness.records.reach import COMPACTIONS, LOCKS_RESOLVED, MERGES, ROWS, SPLITS, Reach
 
 SHORT_BYTES: Final = 255  # TiKV keeps longer values apart from their records
 

@@ -25,8 +25,8 @@ from quorumquake.cluster.sim.raft_log import RaftLog
 from quorumquake.cluster.sim.region_machine import PrepareMerge, RegionMachine, SplitEntry, WriteEntry
 from quorumquake.cluster.sim.replica_reads import ReplicaReads
 from quorumquake.cluster.sim.states import READ_BESIDE_SPLIT, WRITE_BESIDE_SPLIT
-from quorumquake.harness.core.reach import LONG_VALUES
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.records.reach import LONG_VALUES
 
 if TYPE_CHECKING:
     from quorumquake.cluster.sim.tikv import TikvServer

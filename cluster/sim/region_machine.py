@@ -18,7 +18,7 @@ from msgspec import Struct
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.mvcc import Batch, Mvcc, MvccSnapshot
 from quorumquake.cluster.sim.raft_messages import RaftEntry
-from quorumquake.harness.core import reach
+from quorumquake.harness.records import reach
 
 _FLUSH_EVERY: Final = 100  # entries
 

@@ -21,8 +21,8 @@ from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.peer import Peer
 from quorumquake.cluster.sim.raft import Raft
 from quorumquake.cluster.sim.tikv import TikvServer
-from quorumquake.harness.core.probes import LockState, ReplicaRecords, ReplicaState
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.records.stalls.probes import LockState, ReplicaRecords, ReplicaState
 
 _SILENT: Final = "it does not answer"
 _OF_NO_REGION: Final = wire.StoreRequest(wire.RegionContext(0, wire.RegionEpoch(0, 0)), wire.Get(b"", 0))

@@ -19,8 +19,8 @@ from quorumquake.cluster.sim.raft import RaftNode
 from quorumquake.cluster.sim.raft_messages import Message
 from quorumquake.cluster.sim.region_machine import SplitEntry
 from quorumquake.cluster.sim.replica_reads import Resolver
-from quorumquake.harness.core.reach import ELECTIONS
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.records.reach import ELECTIONS
 
 _PD_TIMEOUT_NS: Final = SECOND
 _PD_PAUSE_NS: Final = 100 * MILLISECOND

@@ -23,9 +23,9 @@ from quorumquake.cluster.tikv.settings.timers import failover_timers, positive_n
 from quorumquake.cluster.tikv.settings.values import Table, value_at
 from quorumquake.cluster.tikv.status.meter import reachable_status_address
 from quorumquake.cluster.tikv.status.replica_state import read_replica_state
-from quorumquake.harness.core.probes import ReplicaState
-from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.text import either, printable
+from quorumquake.harness.records.stalls.bound import Timers
+from quorumquake.harness.records.stalls.probes import ReplicaState
 
 _CALL_S: Final = 1.0
 _MOST_REGIONS: Final = 10_000

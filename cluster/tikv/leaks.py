@@ -25,9 +25,9 @@ from quorumquake.cluster.tikv.setup.layout import DATA
 from quorumquake.cluster.tikv.status.meter import reachable_status_address
 from quorumquake.cluster.tikv.status.metrics_page import fetch_page, samples_in
 from quorumquake.cluster.tikv.status.replica_state import read_replica_state
-from quorumquake.harness.core import leaks
-from quorumquake.harness.core.leaks import HOLDINGS, Reading
-from quorumquake.harness.core.usage import Usage
+from quorumquake.harness.records import leaks
+from quorumquake.harness.records.leaks import HOLDINGS, Reading
+from quorumquake.harness.records.usage import Usage
 
 _PAGE_S: Final = 10.0
 _SEARCH_S: Final = 20.0  # the time limit for the search for removed replicas

@@ -25,8 +25,8 @@ from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd
 from quorumquake.cluster.tikv.status.meter import reachable_status_address
 from quorumquake.cluster.tikv.status.replica_state import read_replica_state
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.probes import LockState, ReplicaRecords, ReplicaState
 from quorumquake.harness.core.text import printable
+from quorumquake.harness.records.stalls.probes import LockState, ReplicaRecords, ReplicaState
 
 _CALL_S: Final = 3.0
 _HTTP_CALLS_S: Final = 8.0  # for a method that asks PD's members in turn

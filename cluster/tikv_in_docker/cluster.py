@@ -31,7 +31,7 @@ from quorumquake.cluster.tikv_in_docker.kept_data import save_data
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.library_facts import Library
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.system.aio import real_time_runner
 
 T = TypeVar("T")

@@ -18,9 +18,9 @@ from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.docker.images import ensure_images
 from quorumquake.cluster.tikv.setup.layout import FOLDER, PROGRAMS
-from quorumquake.harness.core.changed_code import ChangedCode, CounterFile, LineCounts
-from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.records.changed_code import ChangedCode, CounterFile, LineCounts
+from quorumquake.harness.records.diffs import Diff
 
 # The file lies beside the data, where no fault of a disk reaches it. With %c the counters live in the file, so they
 # survive a kill; with %m a restart adds to them.

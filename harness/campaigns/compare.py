@@ -22,8 +22,6 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.config.public_options import public_value
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.release_bugs import Build, only_in
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import code_of
@@ -33,6 +31,8 @@ from quorumquake.harness.outcomes.differences import compare_sides
 from quorumquake.harness.outcomes.drill import DRILL_RESULT
 from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.outcomes.upgrade_costs import costs_of
+from quorumquake.harness.records.release_bugs import Build, only_in
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.stored import check_of, judge_run
 from quorumquake.nemesis.registry import ALL, FAULTS, expand, names_of
 from quorumquake.reports.advisory import title_of

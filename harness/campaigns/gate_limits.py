@@ -12,9 +12,9 @@ import msgspec
 from quorumquake.checkers.run.reads import READ_MEASURES
 from quorumquake.harness.config.option_types import DURATION
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
-from quorumquake.harness.core.reach import ROWS, Reach, total_reach
 from quorumquake.harness.core.text import upper_first
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.reach import ROWS, Reach, total_reach
 from quorumquake.reports.reach import row_name
 from quorumquake.reports.statistics import BACKUP_LAG, WRITES_DOWN
 

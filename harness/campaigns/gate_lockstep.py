@@ -16,10 +16,10 @@ from quorumquake.harness.config.command_options import FUZZ
 from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE, cluster_in, read_options
 from quorumquake.harness.config.options import RUN, SERVERS
 from quorumquake.harness.core.errors import UsageError, require_names
-from quorumquake.harness.core.request_steps import BASIC, KINDS
 from quorumquake.harness.core.text import length
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.fuzz.request_steps import BASIC, KINDS
 from quorumquake.harness.run.servers import fields_of_run
 
 _KEYS: Final = {

@@ -18,12 +18,12 @@ from quorumquake.harness.campaigns.trial import RunTrial, Trial
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.errors import ExitCode, require_names
 from quorumquake.harness.core.planned import PlannedFault
-from quorumquake.harness.core.steps import Trace
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.fuzz.steps import Trace
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.reports.live_runs import LiveRuns

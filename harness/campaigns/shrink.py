@@ -19,10 +19,10 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Inspects
 from quorumquake.harness.core.op import FINAL, READBACK
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.scenario import Recorded, Scenario

@@ -21,12 +21,12 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError, describe
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.op import WORKLOAD_ERROR
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.outcomes.trial import Effort, RunOutcome
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import Plan, plan_run
 from quorumquake.harness.run.run import Finished, run

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import math
 
-from quorumquake.harness.core.disasters import DISASTER, DISASTERS
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.drill.disasters import DISASTER, DISASTERS
 from quorumquake.nemesis.registry import beyond_assumptions
 
 

@@ -18,11 +18,11 @@ from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import check_epoch
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import EnvironmentFailure, describe
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import Features, names_of, sections_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.run_folder import REPORT, RunFolder
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.system.children import Child, Frames, die_with_parent, frame
 from quorumquake.reports.epoch_words import REPORTED
 from quorumquake.reports.wording import first_finding

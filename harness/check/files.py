@@ -23,7 +23,6 @@ from quorumquake.harness.check.verdicts import Report, ignore, merged, require_m
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Validity, exit_code
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
@@ -34,6 +33,7 @@ from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.importers.records import is_ours
 from quorumquake.harness.history.run_folder import is_in_run
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.records.results import Results
 
 
 def judge_file(

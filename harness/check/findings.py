@@ -14,9 +14,9 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN, Finding
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.panics import SIGNATURE, panic_signature
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.wording import leading_first, note_of
 
 WRONG_DATA: Final = "wrong data"

@@ -15,8 +15,8 @@ from quorumquake.checkers.run.server_exits import CRASH, UNREADABLE
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import UsageError, require_names, similar_name, unknown_name
 from quorumquake.harness.core.known import KnownAnomaly, contains, without_numbers
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.wording import describe_anomaly, split_explanation
 

@@ -12,8 +12,8 @@ from quorumquake.checkers.evidence import SHOWN_OF_EACH, merge
 from quorumquake.checkers.incidents.diagnosis import MOST_INCIDENTS
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.store.old_reads import DROPPED
-from quorumquake.harness.core.results import AcceptedAnomaly, Results
 from quorumquake.harness.core.verdict import Anomaly, Incident, Validity, Verdict, exit_code, worst
+from quorumquake.harness.records.results import AcceptedAnomaly, Results
 
 _WARNINGS: Final = 20  # of all epochs
 _COUNTED: Final = frozenset(  # the details of checkers that add up

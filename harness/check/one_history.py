@@ -20,7 +20,6 @@ from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import unknown_name
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase, Features
@@ -28,6 +27,7 @@ from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.harness.tested_system import OTHER_SYSTEMS, system_of
 from quorumquake.nemesis.registry import NEMESES, beyond_assumptions

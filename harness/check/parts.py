@@ -14,11 +14,11 @@ from quorumquake.checkers.store.old_data import LastState
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import RECORD_SIZE, open_regular
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, write_whole
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.results import RESULTS_FILE
 
 

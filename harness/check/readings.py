@@ -13,7 +13,6 @@ from quorumquake.checkers.readings import agreed, in_words, withheld
 from quorumquake.checkers.untimed import judgeable
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.results import Reading, Results
 from quorumquake.harness.core.verdict import Validity, Verdict, exit_code
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.history import History
@@ -24,6 +23,7 @@ from quorumquake.harness.history.importers.translation import Doubt, Translation
 from quorumquake.harness.history.importers.words import first_few
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.time_order import Reordered, TimeOrder, differences, sort_by_time, without_ties
+from quorumquake.harness.records.results import Reading, Results
 
 LINES: Final = "lines"
 TIMES: Final = "times"

@@ -9,8 +9,8 @@ import msgspec
 
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import CheckCase
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.spec import read_description
 
 _LIBRARIES: Final = {"client-go": "client-go", "client-rust": "client-rust", "tikv-client": "client-rust"}

@@ -15,9 +15,9 @@ from quorumquake.harness.config.options import UNNAMED_HOSTS, RunSpec
 from quorumquake.harness.config.public_options import public_spec
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.traces import TRACE_SEED
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.traces import TRACE_SEED
 from quorumquake.harness.stored.formats import Content
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import SPEC_FILE

@@ -18,10 +18,10 @@ from quorumquake.harness.config.command_options import HistoryOptions
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.op import SET_UP
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Validity, Verdict, exit_code
 from quorumquake.harness.history.epoch_folder import COMMON, is_of_long_run
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 
 _SEARCH_SHARE: Final = 0.9  # of the time limit; the rest is for explaining the anomalies
 _UNSEEN_READS: Final = frozenset(

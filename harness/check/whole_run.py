@@ -20,7 +20,6 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.op import AGAIN, FAIL, INFO, INVOKE, OK, READ, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, length
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase
@@ -29,6 +28,7 @@ from quorumquake.harness.history.faults import faults_of, with_faults
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, read_regular
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.tested_system import system_of
 from quorumquake.reports.epoch_words import EPOCHS
 from quorumquake.workloads.parts.epochs import InEpochs

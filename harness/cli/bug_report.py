@@ -21,11 +21,11 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.features.catalogue import recorded_checks
 from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, write_whole
 from quorumquake.harness.recorded_check import AdvisoryCheck
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import read_description

@@ -43,11 +43,8 @@ from quorumquake.harness.config.given_options import read_file, read_options, wi
 from quorumquake.harness.config.options import CERTIFICATES, CLIENT, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.command_text import command_text
-from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.input_limits import open_regular
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.terms import Terms
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.feature import sections_of
 from quorumquake.harness.features.catalogue import FEATURES, options_that_fail
@@ -56,6 +53,9 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
 from quorumquake.harness.outcomes.drill import DRILL_RESULT, is_drill_folder
 from quorumquake.harness.outcomes.trial import verdict_of
+from quorumquake.harness.records.drill.table import table_of
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.credentials import with_typed_credentials
 from quorumquake.harness.run.plan import plan_run, spec_of

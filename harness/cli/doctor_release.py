@@ -15,8 +15,8 @@ from quorumquake.cluster.tikv.setup.versions import ProgramVersion
 from quorumquake.harness.cli.diagnosis import Diagnosis, Note
 from quorumquake.harness.config.image_names import split_image
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.release_bugs import Build, Server
-from quorumquake.harness.core.shipped import numbers_of
+from quorumquake.harness.records.release_bugs import Build, Server
+from quorumquake.harness.records.shipped import numbers_of
 from quorumquake.reports.release_bugs import KNOWN_BUGS, build_in, described_builds, named_bugs_line
 
 

@@ -19,11 +19,11 @@ from quorumquake.harness.core.errors import (
     harmless,
 )
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.convert import convert as convert_history
 from quorumquake.harness.history.convert import convert_run
 from quorumquake.harness.history.epoch_folder import long_run_at, open_history
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.console import say
 
 

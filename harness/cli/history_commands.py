@@ -37,13 +37,13 @@ from quorumquake.harness.core.errors import (
     worst_code,
 )
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import exit_code
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, long_run_at
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.outcomes.drill import is_drill_folder
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
 from quorumquake.harness.system.tuning import keep_freed_memory

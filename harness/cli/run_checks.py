@@ -22,14 +22,14 @@ from quorumquake.harness.core.errors import (
     UsageError,
     worst_code,
 )
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.terms import Terms
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.feature import sections_of
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.stored import check_of, check_under, saved_terms, write_report
 from quorumquake.reports.console import say
 from quorumquake.reports.epoch_words import REPORTED, invalid_epochs

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from quorumquake.harness.core.feed import END, Read, brief, key_text
+from quorumquake.harness.records.feed import END, Read, brief, key_text
 
 Pairs = Iterable[tuple[bytes, bytes | None]]
 

@@ -10,8 +10,8 @@ from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import Aborted, RefusedByServer, StoreError
 from quorumquake.cluster.api.layer import Layer
 from quorumquake.harness.commit_record.record import FeedRecord
-from quorumquake.harness.core.feed import Attempt, Outcome, SafePoint
 from quorumquake.harness.core.op import WEAK_READS
+from quorumquake.harness.records.feed import Attempt, Outcome, SafePoint
 
 MOST_KEYS: Final = 256  # recorded for one transaction or snapshot; some workloads read all they wrote, again and again
 

@@ -14,12 +14,12 @@ import msgspec
 
 from quorumquake.harness.config.cluster_choice import CLUSTER_FORMS, checked_cluster
 from quorumquake.harness.config.database_url import DATABASE_URLS, take_password
-from quorumquake.harness.core.disasters import PreludeStep
 from quorumquake.harness.core.durations import parse_duration
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.sizes import parse_size
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.traces import PLACEHOLDER
+from quorumquake.harness.records.drill.disasters import PreludeStep
+from quorumquake.harness.records.traces import PLACEHOLDER
 
 NONE: Final = "none"  # stands for an empty list of names
 MIXED: Final = "mixed"  # each transaction draws its own mode

@@ -15,8 +15,6 @@ from quorumquake.harness.core.broken_rule import BrokenRule
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
 from quorumquake.harness.core.record import BinaryRecord
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.rules import RULE_CHECKER
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import CheckCase, ServerNeeds
 from quorumquake.harness.history.fault_rows import Setup
@@ -25,6 +23,8 @@ from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import MESSAGES, RunFolder
 from quorumquake.harness.recorded_check import AdvisoryCheck, Weight
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.rules import RULE_CHECKER
 from quorumquake.reports.rules import rule_sections
 
 # The client chooses the commit timestamp and decides which keys commit, and TiKV trusts it.

@@ -16,8 +16,8 @@ from quorumquake.checkers.store.old_reads import count_dropped, dropped_warnings
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Workload
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.registry import traits_of
 
 

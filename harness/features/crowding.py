@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from quorumquake.checkers.crowding import doubt_timed
 from quorumquake.checkers.evidence import merge
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.crowding import MACHINE, crowding_in, watching_machine
 from quorumquake.harness.core.record import UnusableRecord
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import exit_code
 from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.recorded_check import RecordedCheck
+from quorumquake.harness.records.crowding import MACHINE, crowding_in, watching_machine
+from quorumquake.harness.records.results import Results
 
 
 class Crowding(RecordedCheck):

@@ -13,11 +13,11 @@ from typing import Final
 from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.feature import BackgroundTask, CheckCase, Feature, Run
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import START_S, ServerExit, equal_failures, read_exits
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.wording import describe_equal, exits_in
 
 EVERY_S: Final = 1.0

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import Feature
 from quorumquake.harness.history.kept_data import describe_kept_data
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
 
 
 class KeptDataSection(Feature):

@@ -13,10 +13,10 @@ from quorumquake.harness.check.run_record import record_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import CheckCase, Feature, Settings
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.known import entries_of
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.release_bugs import bugs_section, builds_of
 
 _SECTION: Final = """\

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from quorumquake.harness.core.errors import describe
-from quorumquake.harness.core.leaders import EVERY_NS, LEADERS, changes
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.feature import BackgroundTask, Feature
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaders import EVERY_NS, LEADERS, changes
 
 
 class LeaderWatch(Feature):

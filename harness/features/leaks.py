@@ -15,15 +15,15 @@ from quorumquake.harness.check.assumptions import first_excess_ns
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
 from quorumquake.harness.core.interfaces import Section, Workload
-from quorumquake.harness.core.leaks import LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import CheckCase, Settings
 from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.recorded_check import AdvisoryCheck, Weight
+from quorumquake.harness.records.leaks import LEAK_CHECKER, REPLICAS, USAGE, Entry, Idle, Reading
+from quorumquake.harness.records.results import Results
 
 _SAMPLE_S: Final = 5.0
 _SAMPLES: Final = 1000  # a long run measures less often, and adds about this many samples whenever its length triples

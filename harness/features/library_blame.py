@@ -19,14 +19,14 @@ from quorumquake.checkers.models import together
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Section
-from quorumquake.harness.core.mistakes import Mistake
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Verdict, worst
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.epoch_folder import common_history, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.records.library import Mistake
+from quorumquake.harness.records.results import Results
 
 _SECTION: Final = """\
 {% for mistake in mistakes %}

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import Checker
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import CheckCase, Feature
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.tested_system import OTHER_SYSTEMS, system_of
 
 

@@ -13,13 +13,13 @@ import msgspec
 from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.op import NEMESIS, SETTLE, Op
-from quorumquake.harness.core.reach import ELECTIONS, MERGES, SPLITS, Reach
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.run_folder import RunFolder, read_json
+from quorumquake.harness.records.leaders import LEADERS
+from quorumquake.harness.records.reach import ELECTIONS, MERGES, SPLITS, Reach
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.reach import reach_section
 
 _SECTION: Final = """\

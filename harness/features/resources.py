@@ -29,7 +29,6 @@ from quorumquake.harness.check.memory_estimate import (
 from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ENDED_EARLY, UsageError
-from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.core.generators import unless
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INVOKE, NEMESIS, READBACK, Op
@@ -39,6 +38,7 @@ from quorumquake.harness.feature import Feature, Phase, StopMode
 from quorumquake.harness.history.epoch_folder import LEVEL, EpochFolder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.records.feed import FEED
 from quorumquake.harness.system.memory import Memory, Room, resident
 from quorumquake.workloads.parts.epochs import InEpochs
 

@@ -16,9 +16,9 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import SAFE_TS
-from quorumquake.harness.core.selects import Part, Query
-from quorumquake.harness.core.table_keys import TABLE_END, TABLE_PREFIX
 from quorumquake.harness.feature import Feature
+from quorumquake.harness.records.table.keys import TABLE_END, TABLE_PREFIX
+from quorumquake.harness.records.table.selects import Part, Query
 from quorumquake.workloads.parts.modes import require_client_go
 from quorumquake.workloads.parts.registry import traits_of
 

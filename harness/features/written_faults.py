@@ -7,10 +7,10 @@ from typing import Final
 
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.faults import read_faults
+from quorumquake.harness.records.results import Results
 from quorumquake.nemesis.schedule import Schedule, fault_title
 from quorumquake.nemesis.schedule_generator import LATE_MS
 

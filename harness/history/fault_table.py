@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from quorumquake.harness.core.disasters import DISASTER, SITE_LINK
 from quorumquake.harness.core.op import STORM, UPGRADE
 from quorumquake.harness.history.fault_rows import KindRow, NemesisRow, Setup
 from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS
+from quorumquake.harness.records.drill.disasters import DISASTER, SITE_LINK
 
 RAFT: Final = "raft"
 OUTAGE: Final = "outage"

@@ -15,7 +15,6 @@ from quorumquake.harness.core.arrays import Codes, Integers, Ints, Longs, Mask
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.results import Reading
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, TYPES, Chunk, PlainEncoder
 from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
 from quorumquake.harness.history.format import Format, JsonLines, history_error
@@ -25,6 +24,7 @@ from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.history.run_folder import COLUMNS, is_in_run
 from quorumquake.harness.history.shallow import decode_shallow
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.records.results import Reading
 
 if TYPE_CHECKING:
     import pandas as pd

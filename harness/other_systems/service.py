@@ -15,7 +15,7 @@ from quorumquake.harness.config.public_options import MAPPING
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.traces import TRACEPARENT
+from quorumquake.harness.records.traces import TRACEPARENT
 from quorumquake.harness.tested_system import SystemUnderTest
 from quorumquake.workloads.http import Http
 from quorumquake.workloads.parts.registry import traits_of

@@ -15,9 +15,9 @@ from quorumquake.harness.config.database_url import DatabaseUrl
 from quorumquake.harness.config.options import RUN, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Workload
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.other_systems.sql_checks import LevelChecks, has_tikv_transactions, tests_the_level
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.tested_system import SystemUnderTest
 from quorumquake.workloads.parts.registry import is_built_in, judges_only_timestamps, traits_of
 

@@ -12,11 +12,11 @@ from quorumquake.cluster.sql.claims import REPEATABLE_READ, TIDB, level_claim, p
 from quorumquake.cluster.sql.parameters import ignored_parameters
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.registry import is_built_in, traits_of
 
 

@@ -10,9 +10,9 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.harness.core.changed_code import ChangedCode, LineCounts, place
 from quorumquake.harness.core.text import escaped
 from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.records.changed_code import ChangedCode, LineCounts, place
 
 LCOV: Final = "changed-lines.lcov"  # in the folder of a search
 

@@ -7,7 +7,6 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.release_bugs import KnownBug
 from quorumquake.harness.outcomes.change import (
     Change,
     percent,
@@ -15,6 +14,7 @@ from quorumquake.harness.outcomes.change import (
 )
 from quorumquake.harness.outcomes.lockstep import LockstepSearches
 from quorumquake.harness.outcomes.upgrade_costs import NodeCost
+from quorumquake.harness.records.release_bugs import KnownBug
 
 ERROR: Final = 0.01  # probability that a comparison of equal releases shows a difference
 SEEDS: Final = 8  # on each side, enough for the intervals of 64 numbers; docs/how-to/releases.md names it

@@ -10,8 +10,8 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
-from quorumquake.harness.core.drill_table import Table
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.records.drill.table import Table
 
 DRILL_RESULT: Final = "drill.json"
 DRILL_PAGE: Final = "drill.html"  # in the folder of one run; the folder of the command has the usual ``report.html``

@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from statistics import median
 
-from quorumquake.harness.core.drill_table import FAILURES, Down, Row, Transfers
 from quorumquake.harness.core.text import duration
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.outcomes.drill import COLUMNS, FailureSummary, Figure, Repeat, Summary, Unit
+from quorumquake.harness.records.drill.table import FAILURES, Down, Row, Transfers
 
 
 def figure_of(row: Row, column: str) -> Figure | None:

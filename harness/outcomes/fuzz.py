@@ -19,14 +19,14 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.results import AcceptedAnomaly
-from quorumquake.harness.core.steps import SUBSCRIBE
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.outcomes.crash import Crash, as_in_a_run
 from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.outcomes.known import entries_of
 from quorumquake.harness.outcomes.listed import ListedFinding
+from quorumquake.harness.records.fuzz.steps import SUBSCRIBE
+from quorumquake.harness.records.results import AcceptedAnomaly
 
 MOST_UNSTABLE: Final = 0.05  # of the programs in lockstep
 _OF_LIBRARY: Final = {"fail": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN, "ignore": ExitCode.VALID}

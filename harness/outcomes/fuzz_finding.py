@@ -14,8 +14,8 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.panics import panic_signature
-from quorumquake.harness.core.steps import Trace
 from quorumquake.harness.core.text import count
+from quorumquake.harness.records.fuzz.steps import Trace
 
 
 class FuzzFinding(msgspec.Struct):

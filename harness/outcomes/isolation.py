@@ -32,9 +32,9 @@ from quorumquake.cluster.sql.predicates import (
     story_of,
 )
 from quorumquake.harness.core.errors import ExitCode, worst_code
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import listed, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Validity, worst
+from quorumquake.harness.records.results import Results
 
 FOUND, NOT_FOUND, NOT_TESTED = "found", "not found", "not tested"
 EVIDENCE: Final = "predicates.json"  # all trials of a level, in its folder

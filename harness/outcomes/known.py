@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
-from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.core.text import count, listed, printable, upper_first
+from quorumquake.harness.records.results import AcceptedAnomaly
 
 LONGEST_EXAMPLE: Final = 600  # characters of an explanation
 

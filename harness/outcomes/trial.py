@@ -10,11 +10,11 @@ import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.reach import Reach
-from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.harness.outcomes.drill import DrillResult
+from quorumquake.harness.records.reach import Reach
+from quorumquake.harness.records.results import AcceptedAnomaly
 
 _VERDICTS: Final[Mapping[int, str]] = {
     ExitCode.VALID: "valid",

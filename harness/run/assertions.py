@@ -9,7 +9,7 @@ from typing import Any
 from msgspec import UNSET
 
 from quorumquake.harness.check.files import judge_file
-from quorumquake.harness.core.results import Results
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.html import write_file_report
 from quorumquake.reports.terminal import file_text
 

@@ -32,10 +32,10 @@ from quorumquake.harness.config.preload import Preload
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import kind_row, needs_disks, needs_setup
+from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.system.dry_run import dry_run, is_dry_run, say_assumed
 from quorumquake.harness.system.slot import current_slot
 from quorumquake.harness.tested_system import SystemUnderTest, system_of

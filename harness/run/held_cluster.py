@@ -15,11 +15,11 @@ from typing import Any, Final, Self, TypeVar
 from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Watcher
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.feature import Feature
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.kept_data import keep_no_data
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.tasks import unless_stopped
 from quorumquake.harness.system.signals import STOPPING

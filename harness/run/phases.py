@@ -22,10 +22,10 @@ from quorumquake.harness.core.generators import (
     written,
 )
 from quorumquake.harness.core.interfaces import Generator, Inspects, ReadsBack
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Feature, Phase, Run
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.stored import check_of
 from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
 

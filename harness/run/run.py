@@ -19,11 +19,11 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EARLY_STOPS, NOT_UNDONE, EnvironmentFailure, ExitCode, describe, worst_code
 from quorumquake.harness.core.interfaces import Watcher
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.history.server_exits import read_exits
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.held_cluster import HeldCluster
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan

@@ -26,10 +26,10 @@ from quorumquake.harness.core.errors import UsageError, require_names, unknown_n
 from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.run.scenario_waits import HEADER, waits_lines, were_drawn
 from quorumquake.harness.system.version import own_version

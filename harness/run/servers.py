@@ -27,8 +27,8 @@ from quorumquake.harness.config.deployment import Deployment, Labels, Server
 from quorumquake.harness.config.docker_options import MOST_REPLICAS, DockerOptions
 from quorumquake.harness.config.given_options import cluster_in, docker_options, read_settings, run_fields
 from quorumquake.harness.config.image_names import TAG
-from quorumquake.harness.core.disasters import disaster_among
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.records.drill.disasters import disaster_among
 
 
 def fields_of_run(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:

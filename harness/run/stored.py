@@ -15,13 +15,13 @@ from quorumquake.harness.check.verdicts import Report, ignore
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import ADVISORY, RunSpec
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.terms import Terms
 from quorumquake.harness.feature import Features, sections_of
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.terms import Terms
 
 
 def features_of(spec: RunSpec) -> Features:

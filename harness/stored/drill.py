@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorumquake.harness.config.public_options import public_options
-from quorumquake.harness.core.disasters import DISASTERS
+from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.stored.formats import Content, Format, Step
 
 

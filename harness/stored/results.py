@@ -9,7 +9,7 @@ import msgspec
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents.gist import gist_sentence
 from quorumquake.harness.core.credentials import without_queries
-from quorumquake.harness.core.results import Results
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.formats import Content, Format, Step
 from quorumquake.harness.stored.sentences import facts_of_anomaly
 

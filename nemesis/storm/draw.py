@@ -10,7 +10,7 @@ import re
 from typing import Final
 
 from quorumquake.harness.core.rng import Stream, by_weight
-from quorumquake.harness.core.storm_steps import StormStep, parse_program
+from quorumquake.harness.records.storm.steps import StormStep, parse_program
 
 # VICTIM and OTHER are followers, and SPARE has no replica. SOURCE and TARGET are the parts beside BORDER.
 _PLOTS: Final = by_weight({

@@ -10,8 +10,8 @@ from typing import Final
 from quorumquake.cluster.api.raft import RaftMessages
 from quorumquake.cluster.api.region_orders import RegionOrders
 from quorumquake.cluster.api.stalls import Answer, Probes, Route
-from quorumquake.harness.core.storm_record import RangeProgram
 from quorumquake.harness.core.time import Clock
+from quorumquake.harness.records.storm.entries import RangeProgram
 from quorumquake.harness.system.aio import all_of
 from quorumquake.harness.system.shared_question import SharedQuestion
 

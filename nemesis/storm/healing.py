@@ -11,9 +11,9 @@ from typing import Final
 
 from quorumquake.cluster.api.replicas import catch_up, scan_replicas
 from quorumquake.cluster.api.stalls import Answer, Route
-from quorumquake.harness.core.probes import ReplicaState
-from quorumquake.harness.core.storm_record import RangeProgram, RemovedReplica
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.stalls.probes import ReplicaState
+from quorumquake.harness.records.storm.entries import RangeProgram, RemovedReplica
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.regions import RangeRegions

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import Final, NoReturn
 
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.core.storm_record import RangeProgram
-from quorumquake.harness.core.storm_steps import StormStep, program_text
+from quorumquake.harness.records.storm.entries import RangeProgram
+from quorumquake.harness.records.storm.steps import StormStep, program_text
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.storm.draw import draw_program
 from quorumquake.nemesis.storm.ground import Ground

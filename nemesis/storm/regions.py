@@ -9,7 +9,7 @@ from typing import Final
 
 from quorumquake.cluster.api.region_orders import Role
 from quorumquake.cluster.api.stalls import Route
-from quorumquake.harness.core.storm_steps import PARTS
+from quorumquake.harness.records.storm.steps import PARTS
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.storm.ground import Ground
 

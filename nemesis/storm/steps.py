@@ -8,9 +8,9 @@ from typing import Final
 
 from quorumquake.cluster.api.raft import RaftRule
 from quorumquake.cluster.api.region_orders import Role
-from quorumquake.harness.core.storm_record import RangeProgram, TakenStep
-from quorumquake.harness.core.storm_steps import StormStep
 from quorumquake.harness.history.raft_tally import ANY_STORE
+from quorumquake.harness.records.storm.entries import RangeProgram, TakenStep
+from quorumquake.harness.records.storm.steps import StormStep
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.regions import RangeRegions
 

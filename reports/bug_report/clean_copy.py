@@ -18,12 +18,12 @@ from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.credentials import lines_without_secrets, without_secrets
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import open_regular
-from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.op import NEMESIS
 from quorumquake.harness.core.record import BinaryRecord, Record
 from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
 from quorumquake.harness.history.run_folder import REQUESTS, SCENARIO, RunFolder, read_regular
 from quorumquake.harness.outcomes.real_shrink import SHRUNK
+from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.stored.formats import Content
 from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports.bug_report.redaction import without_cluster_details

@@ -8,11 +8,11 @@ import msgspec
 
 from quorumquake.checkers.run.server_exits import CRASH, UNREADABLE
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import SCENARIO, read_if_sound
 from quorumquake.harness.outcomes.real_shrink import SHRUNK, ShrinkResult
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.spec import SPEC_FILE, spec_content
 from quorumquake.reports.bug_report.clean_copy import CleanCopy
 from quorumquake.reports.bug_report.known_bugs import known_sentences

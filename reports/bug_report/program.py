@@ -13,11 +13,11 @@ from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import CERTIFICATES, RUN
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.credentials import REMOVED, without_secrets
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.bug_report.facts import Servers, expectation, named_lines, setting_lines, title_start
 from quorumquake.reports.bug_report.known_bugs import known_sentences
 from quorumquake.reports.bug_report.markdown import IssueFacts

@@ -11,9 +11,9 @@ from quorumquake.checkers.client_library import CLIENT_ANOMALY, CLIENT_CHECKERS
 from quorumquake.checkers.library.mistakes import TAP
 from quorumquake.checkers.progress.checker import NAME as PROGRESS
 from quorumquake.checkers.run.server_exits import SERVERS
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.records.results import Results
 
 Topic = Literal["versions", "machine", "steps", "expected", "happened"]
 Headings = tuple[tuple[Topic, str], ...]  # a topic without a title goes on below the heading before it

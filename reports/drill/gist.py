@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.harness.core.drill_table import Down
 from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.drill import Repeat
 from quorumquake.harness.outcomes.drill_summary import known_losses
+from quorumquake.harness.records.drill.table import Down
 from quorumquake.reports.drill.figures import UNKNOWN, seconds
 from quorumquake.reports.drill.lines import NO_FAILOVER, NOT_RUN, Line
 

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from markupsafe import Markup
 
-from quorumquake.harness.core.disasters import STRICT_STATES
-from quorumquake.harness.core.drill_table import Row
+from quorumquake.harness.records.drill.disasters import STRICT_STATES
+from quorumquake.harness.records.drill.table import Row
 from quorumquake.reports import plots
 
 _WIDTH: Final = 5.0  # inches; it fits a phone, and half a page

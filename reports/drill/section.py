@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.outcomes.drill import Repeat
 from quorumquake.harness.outcomes.drill_summary import summarise
+from quorumquake.harness.records.drill.table import table_of
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
 from quorumquake.reports.drill.table import shown_table
 

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from quorumquake.harness.core.drill_table import Aftermath, Row
 from quorumquake.harness.outcomes.drill import FailureSummary, Repeat
+from quorumquake.harness.records.drill.table import Aftermath, Row
 from quorumquake.reports.drill.detail import Detail, detail_of
 from quorumquake.reports.drill.lines import Line, lines_of, measured_runs
 from quorumquake.reports.drill.reconciliation import RECONCILIATION

@@ -14,10 +14,10 @@ from typing import Final
 import msgspec
 from markupsafe import Markup
 
-from quorumquake.harness.core.leaders import LeaderChange
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.records.leaders import LeaderChange
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.explorer.payload import Extras, build_payload
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.operations import NO_TRACES, Traces

@@ -14,14 +14,14 @@ import msgspec
 import numpy as np
 
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import printable
-from quorumquake.harness.core.traces import PLACEHOLDER
 from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.records.leaders import LeaderChange
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.traces import PLACEHOLDER
 from quorumquake.harness.system.parallel import compute_both
 from quorumquake.reports.explorer.accesses import AccessCollector, Call, stores_of
 from quorumquake.reports.explorer.blocks import (

@@ -13,15 +13,15 @@ from quorumquake.checkers.arrays import f_code
 from quorumquake.checkers.incidents.raft_scope import raft_scope
 from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.drill_table import table_of
-from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.op import READBACK
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import count, lower_first, printable
 from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, read_faults
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.drill.table import table_of
+from quorumquake.harness.records.leaders import LeaderChange
+from quorumquake.harness.records.results import Results
 from quorumquake.reports import wording
 from quorumquake.reports.explorer.lives import describe, identity
 from quorumquake.reports.fault_wording import plan_words

@@ -11,8 +11,6 @@ from quorumquake.checkers.run.outline import LongHistory
 from quorumquake.checkers.table.checker import WRONG_ANSWERS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
@@ -23,6 +21,8 @@ from quorumquake.harness.history.request_notes import REQUEST_ROUND
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.storm.entries import STORM_RECORD, read_storm
 from quorumquake.harness.stored.spec import spec_content
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.node_logs import NodeLogs

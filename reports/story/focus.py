@@ -14,11 +14,11 @@ from quorumquake.checkers.incidents.sources import calls_at, read_versions
 from quorumquake.checkers.incidents.versions import Key, TracedTxn, TracedVersions, ancestors
 from quorumquake.checkers.store.cold_keys import CHANGED, steps_of
 from quorumquake.harness.core.op import FAIL, OK
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.operations import views
 from quorumquake.reports.story.model import StoryTxn
 

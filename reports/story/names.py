@@ -9,11 +9,11 @@ from typing import Final
 import numpy as np
 
 from quorumquake.harness.core.op import label_of
-from quorumquake.harness.core.table_keys import table_key_name
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.harness.records.table.keys import table_key_name
 from quorumquake.reports.story.model import StoryTxn
 
 _EVIDENCE: Final = re.compile(r"/payments/[^/]+/0*(\d+)/(\d+)$")

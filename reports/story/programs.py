@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from quorumquake.harness.core.op import STORM
-from quorumquake.harness.core.storm_record import RangeProgram, StormRecord
 from quorumquake.harness.core.text import instant, printable
+from quorumquake.harness.records.storm.entries import RangeProgram, StormRecord
 from quorumquake.reports.story.model import Step, Story, StoryFault
 
 _TEXT: Final = 1_000  # characters

@@ -7,11 +7,11 @@ import re
 from typing import Final
 
 from quorumquake.harness.core.op import label_of
-from quorumquake.harness.core.selects import kind_words
 from quorumquake.harness.core.text import instant, upper_first
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.faults import faults_of, in_force
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.table.selects import kind_words
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.story.events import lines_naming, region_events, region_lines
 from quorumquake.reports.story.faults import split_faults

@@ -8,9 +8,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import upper_first
 from quorumquake.harness.core.verdict import Incident
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.leading import with_leading_first
 from quorumquake.reports.story.model import Story
 

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.leaks import judge_leaks, standing_of
-from quorumquake.harness.core.leaks import HOLDINGS
-from quorumquake.harness.core.usage import Usage
+from quorumquake.harness.records.leaks import HOLDINGS
+from quorumquake.harness.records.usage import Usage
 from tests.support.leaks import BOUND_S, reading, record
 
 SECONDS = range(0, 50, 2)

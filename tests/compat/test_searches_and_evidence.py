@@ -12,11 +12,11 @@ from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import TALLY, read_tally
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.steps import Program
 from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.records.fuzz.steps import Program
 from quorumquake.reports.fuzz import render_fuzz
 from tests.compat.conftest import call
 

@@ -14,10 +14,10 @@ from quorumquake.harness.campaigns.simulated.tally import SimulatedTally
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.drill import DrillResult
 from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.harness.stored.results import RESULTS_FILE

@@ -18,14 +18,14 @@ from quorumquake.checkers.shipped.runs import recognise_anomaly
 from quorumquake.harness.check.findings import finding_of
 from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.mistakes import Mistake
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, SETTLE, Op
-from quorumquake.harness.core.results import AcceptedAnomaly, Results
-from quorumquake.harness.core.settling import LockId, SettleResult, SurvivingLock
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.records.library import Mistake
+from quorumquake.harness.records.results import AcceptedAnomaly, Results
+from quorumquake.harness.records.stalls.settling import LockId, SettleResult, SurvivingLock
 from quorumquake.reports.bug_report.redaction import without_cluster_details
 from quorumquake.reports.operations import Traces
 from quorumquake.reports.proofs import show_anomalies

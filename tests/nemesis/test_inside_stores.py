@@ -3,8 +3,8 @@
 import pytest
 
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.probes import Conditions
 from quorumquake.harness.features.settling.surroundings import FaultWatch
+from quorumquake.harness.records.stalls.probes import Conditions
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.situation import Topology

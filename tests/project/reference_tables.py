@@ -31,7 +31,7 @@ from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.option_table import Group
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.known import link_label
-from quorumquake.harness.core.shipped import Component, Harm, ShippedFinding, shipped_findings
+from quorumquake.harness.records.shipped import Component, Harm, ShippedFinding, shipped_findings
 from quorumquake.harness.system.memory import GB
 from quorumquake.nemesis.registry import CONNECTION_CUT, NEMESES
 from quorumquake.workloads.parts.registry import WORKLOADS, summary

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.core.results import Results
+from quorumquake.harness.records.results import Results
 
 BENCHMARKS = Path(__file__).resolve().parents[2] / "benchmarks"
 NEEDS_A_CLUSTER = {"bench_client_go", "bench_deep_run", "bench_driver", "bench_sql", "bench_throughput", "bench_trace"}

@@ -22,11 +22,11 @@ from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history import run_folder
+from quorumquake.harness.records.leaders import LEADERS
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run_here

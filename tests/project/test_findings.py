@@ -6,7 +6,7 @@ from typing import get_args
 
 import pytest
 
-from quorumquake.harness.core.shipped import Harm, shipped_findings
+from quorumquake.harness.records.shipped import Harm, shipped_findings
 
 ROOT = Path(__file__).resolve().parents[2]
 INDEX = (ROOT / "docs/findings.md").read_text()

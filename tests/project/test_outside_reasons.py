@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from quorumquake.harness.core.leaders import LEADERS
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Edge, Verdict
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaders import LEADERS
+from quorumquake.harness.records.results import Results
 from tests.support.outside_reasons import require_outside_reason, trouble_without_faults
 from tests.support.sql.commit_race import met_commit_race
 

@@ -5,8 +5,8 @@ import re
 import msgspec
 import pytest
 
-from quorumquake.harness.core.reach import ROWS, Reach
-from quorumquake.harness.core.results import Results
+from quorumquake.harness.records.reach import ROWS, Reach
+from quorumquake.harness.records.results import Results
 from tests.real.servers import ROOT
 from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row, table
 from tests.real.trials import TRIALS, Run

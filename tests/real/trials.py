@@ -9,9 +9,9 @@ from dataclasses import dataclass
 import msgspec
 
 from quorumquake.cluster.tikv.setup.layout import ClusterLayout
-from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.results import Results
+from quorumquake.harness.records.drill.disasters import DISASTERS
+from quorumquake.harness.records.results import Results
 from tests.real.campaigns import API_V2, BackupGate, Fuzz, Guarantees, RequestsReport, Search, unpacked
 from tests.real.own_cluster import compose, own_cluster
 from tests.real.servers import ROOT, USUAL, clocks, disks, local_engine, pipelining, rust, second_version

@@ -10,13 +10,13 @@ import msgspec
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.verdict import Anomaly, Incident, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.history.traced_request import StoreAnswer, TracedRequest
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.story.build import build_story
 from quorumquake.reports.story.model import Story
 from tests.reports.made import Bank

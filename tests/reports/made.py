@@ -12,9 +12,7 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
-from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Edge, Incident, Verdict
@@ -23,6 +21,8 @@ from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaders import LEADERS
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.html import render_report
 
 ACCOUNTS, BALANCE = 8, 100

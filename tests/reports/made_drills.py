@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from quorumquake.harness.core.drill_table import Down, Row, Second, Seconds, Service, Step, Table, Transfers
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.outcomes.drill import DrillResult, Repeat
 from quorumquake.harness.outcomes.drill_summary import summarise
+from quorumquake.harness.records.drill.table import Down, Row, Second, Seconds, Service, Step, Table, Transfers
 
 NO_OUTAGE = Down("none", Seconds(0, 0.4))
 

@@ -15,12 +15,12 @@ from quorumquake.checkers.progress.stalls import Stall
 from quorumquake.harness.campaigns import trial
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ENDED_EARLY, GAVE_UP, NOT_UNDONE, EnvironmentFailure, ExitCode
-from quorumquake.harness.core.probes import Attempt
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.stalls.probes import Attempt
 from quorumquake.harness.run import run as whole_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import Finished

@@ -8,10 +8,10 @@ import msgspec
 import pytest
 
 from quorumquake.harness.cli import guarded, invoke
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.reports.bug_report.facts import PROMISES, expectation
 from quorumquake.reports.bug_report.steps import program_notes
 from quorumquake.reports.wording import ANOMALIES

@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorumquake.harness.core.changed_code import ChangedCode, CodeFunction, CodeLine, LineCounts
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.outcomes.changed_lines import changed_lines, write_lcov
+from quorumquake.harness.records.changed_code import ChangedCode, CodeFunction, CodeLine, LineCounts
 from quorumquake.reports.changed_lines import add_changed_lines, changed_facts, changed_section
 from quorumquake.reports.first_screen import COLUMNS, FirstScreen
 

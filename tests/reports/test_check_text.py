@@ -7,9 +7,9 @@ import pytest
 from quorumquake.checkers.anomalies import rules_out
 from quorumquake.checkers.models import CAUSAL, EVENTUAL, LINEARIZABLE, OF_REGISTERS, SEQUENTIAL
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.results import Reading, Results
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.results import Reading, Results
 from quorumquake.reports.ci_output import junit
 from quorumquake.reports.many_runs import runs_text
 from quorumquake.reports.terminal import file_text

@@ -72,7 +72,7 @@ def in_terminal(program: str = PROGRAM, columns: int = 120, **environment: str) 
 
 VERDICT = """
 import sys
-from quorumquake.harness.core.results import Results
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.terminal import file_text
 if "pipe" not in sys.argv:
     sys.stdout = sys.stderr

@@ -20,12 +20,12 @@ from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.core.results import AcceptedAnomaly, Results
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.results import AcceptedAnomaly, Results
 from quorumquake.reports.ci_output import annotate_github, junit
 from quorumquake.reports.explorer.scene import Scene
 from quorumquake.reports.many_runs import runs_text

@@ -12,15 +12,15 @@ from hypothesis import strategies as st
 from quorumquake.harness.campaigns.drill.compare import comparison_of
 from quorumquake.harness.campaigns.drill.parts import joined
 from quorumquake.harness.campaigns.drill.result import with_repeats
-from quorumquake.harness.core.drill_table import DRILL_CHECKER, Down, Row, Seconds, Step, Transfers
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import INVOKE, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.features.drill.failures import TABLE
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.outcomes.drill import LimitOutcome
+from quorumquake.harness.records.drill.table import DRILL_CHECKER, Down, Row, Seconds, Step, Transfers
+from quorumquake.harness.records.results import Results
 from quorumquake.reports import plots
 from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
 from quorumquake.reports.drill.figures import bounds, latency, seconds, share

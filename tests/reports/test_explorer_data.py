@@ -10,9 +10,9 @@ from itertools import accumulate
 import pytest
 
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.explorer import payload
 from quorumquake.reports.explorer.embed import build_explorer
 from quorumquake.reports.explorer.lives import RowCertainty, VersionOrdering

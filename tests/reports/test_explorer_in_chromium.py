@@ -6,14 +6,14 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.traces import trace_id
 from quorumquake.harness.core.verdict import Anomaly, Edge, Incident
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaders import LeaderChange
+from quorumquake.harness.records.traces import trace_id
 from quorumquake.reports.explorer import payload
 from quorumquake.reports.html import render_report
 from quorumquake.reports.node_logs import NodeLogs

@@ -13,7 +13,6 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
@@ -21,6 +20,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.harness.outcomes.listed import ListedFinding
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.availability import availability_sections
 from quorumquake.reports.fuzz import fuzz_text, render_fuzz
 from quorumquake.reports.html import render_report

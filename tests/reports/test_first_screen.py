@@ -16,13 +16,13 @@ from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.reach import ROWS, Reach
-from quorumquake.harness.core.results import AcceptedAnomaly, Results
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome, verdict_counts
+from quorumquake.harness.records.reach import ROWS, Reach
+from quorumquake.harness.records.results import AcceptedAnomaly, Results
 from quorumquake.reports.console import say_notes
 from quorumquake.reports.first_screen import fit
 from quorumquake.reports.fuzz import fuzz_text

@@ -15,12 +15,12 @@ import pytest
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.models import ALL_MODELS, CAUSAL, SERIALIZABLE
-from quorumquake.harness.core.leaders import LeaderChange
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Edge, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaders import LeaderChange
 from quorumquake.harness.run.stored import write_report
 from quorumquake.reports.html import render_report
 from quorumquake.reports.index import find_runs, write_index

@@ -11,8 +11,8 @@ import pytest
 
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.index import find_runs, write_index
 from tests.reports import made
 

@@ -10,10 +10,10 @@ from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.gate import GATES, SUFFIX, GateEntry, GateResult
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.plots import NO_FIGURES
 from tests.reports import made, made_drills
 

@@ -7,10 +7,10 @@ import hypothesis.strategies as st
 import msgspec
 from hypothesis import given, settings
 
-from quorumquake.harness.core.leaders import LeaderChange, changes
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault, in_force
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaders import LeaderChange, changes
 from quorumquake.reports.leaders import Term, leader_moves, leader_terms, leaders_words, read_leaders
 from quorumquake.reports.plots import leader_figure
 from tests.support.properties import examples

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.release_bugs import Build, bug_list
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import Effort, RunOutcome
+from quorumquake.harness.records.release_bugs import Build, bug_list
 from quorumquake.reports.ci_output import annotate_github
 from quorumquake.reports.first_screen import COLUMNS
 from quorumquake.reports.many_runs import runs_text

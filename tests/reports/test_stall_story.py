@@ -5,13 +5,13 @@ import pytest
 from quorumquake.checkers.progress.explain import explain, facts_of
 from quorumquake.checkers.progress.stalls import Stall
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
-from quorumquake.harness.core.probes import Attempt, ReplicaState
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.stalls.probes import Attempt, ReplicaState
 from quorumquake.reports.story.build import build_story
 from tests.support.storm_model import MissedMergeSticks
 

@@ -12,10 +12,10 @@ from markdown_it import MarkdownIt
 
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.core.text import escaped
 from quorumquake.harness.outcomes.selftest import PlantedBugRow
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.results import AcceptedAnomaly
 from quorumquake.reports import plots
 from quorumquake.reports.ci_output import annotate_github, junit
 from quorumquake.reports.console import code_cell, say, show, table_row, text_cell

@@ -3,12 +3,12 @@
 from quorumquake.checkers.client_library import CLIENT_CHECKERS, NOT_READ_BACK
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Incident, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.bug_links import with_bug_links
 from quorumquake.reports.explorer.scene import Scene
 from quorumquake.reports.first_screen import fit_sentences

@@ -11,13 +11,13 @@ import pytest
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.run.upgrade_steps import upgrade_steps
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.features.upgrade.feature import Upgraded
 from quorumquake.harness.history.history import History
 from quorumquake.harness.outcomes.upgrade_costs import costs_of
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.results_json import results_json
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import run_text

@@ -1,7 +1,7 @@
 """Broken rules for tests of what happens after the check of the messages."""
 
 from quorumquake.harness.core.broken_rule import FORGOTTEN_LOCK, Breach, BrokenRule, Sighting
-from quorumquake.harness.core.rules import RuleCount, RuleResults
+from quorumquake.harness.records.rules import RuleCount, RuleResults
 
 
 def broken(rule="one-vote", cause="", region=8, time_ns=2_000, **place):

@@ -6,7 +6,7 @@ import difflib
 import subprocess
 from pathlib import Path
 
-from quorumquake.harness.core.diffs import Diff, parse_diff
+from quorumquake.harness.records.diffs import Diff, parse_diff
 from tests.support.needs import need_rust
 
 PATH = "src/main.rs"

@@ -1,8 +1,8 @@
 """Entries of ``usage.jsonl`` for tests."""
 
-from quorumquake.harness.core.leaks import HOLDINGS, Idle, Reading
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.usage import Usage
+from quorumquake.harness.records.leaks import HOLDINGS, Idle, Reading
+from quorumquake.harness.records.usage import Usage
 
 BOUND_S = 46
 BOUNDS_MS = dict.fromkeys(HOLDINGS, 1000 * BOUND_S)

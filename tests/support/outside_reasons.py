@@ -18,12 +18,12 @@ import pytest
 
 from quorumquake.checkers.client_library import CLIENT_CHECKERS, CLIENT_ERRORS, FALSE_FAILURE
 from quorumquake.harness.check.stored_run import read_results
-from quorumquake.harness.core.leaders import LEADERS, LeaderChange
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.faults import faults_of, in_force
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaders import LEADERS, LeaderChange
 
 RETRIES = 2
 LEADERLESS_S = 20  # PD elects a leader within 10 s

@@ -1,6 +1,6 @@
 """Programs of fuzz in short, and a store in memory that carries them out one step at a time."""
 
-from quorumquake.harness.core.steps import (
+from quorumquake.harness.records.fuzz.steps import (
     CLOSING,
     INITIAL,
     KINDS,

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from quorumquake.cluster.request_model.locks import Granted
 from quorumquake.cluster.request_model.records import PESSIMISTIC, ROLLBACK, Refused, message
 from quorumquake.cluster.request_model.store import ModelStore
-from quorumquake.harness.core.requests import HIGHEST
+from quorumquake.harness.records.fuzz.requests import HIGHEST
 
 BUGS = {}
 

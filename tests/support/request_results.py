@@ -6,9 +6,9 @@ from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.harness.campaigns.fuzz import command
 from quorumquake.harness.campaigns.fuzz.tally import write_result
-from quorumquake.harness.core.requests import Sent
-from quorumquake.harness.core.steps import Program, Step, StepOutcome, Trace
 from quorumquake.harness.outcomes.fuzz import FuzzFinding
+from quorumquake.harness.records.fuzz.requests import Sent
+from quorumquake.harness.records.fuzz.steps import Program, Step, StepOutcome, Trace
 
 BROKEN = Violation("wrong-error", (1,), "The flashback failed: no")
 BROKEN_BY_OTHER = Violation("wrong-error", (1,), f"In {OTHER_BUILD}: The flashback failed: no", about=OTHER_BUILD)

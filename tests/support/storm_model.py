@@ -8,11 +8,11 @@ import msgspec
 from msgspec.structs import replace
 
 from quorumquake.cluster.api.stalls import Answer, Route
-from quorumquake.harness.core.probes import End, ReplicaRecords, ReplicaState
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.storm_record import STORM_RECORD, read_storm
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.history.raft_tally import RaftTally
+from quorumquake.harness.records.stalls.probes import End, ReplicaRecords, ReplicaState
+from quorumquake.harness.records.storm.entries import STORM_RECORD, read_storm
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.lane import run_range
 from quorumquake.workloads.storm import Storm

@@ -11,9 +11,9 @@ from quorumquake.harness.config.given_options import resolve_workload_options
 from quorumquake.harness.core.generator_simulation import perfect, simulate
 from quorumquake.harness.core.generators import clients
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.phases import readback
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.workloads.bank import Bank as BankWorkload

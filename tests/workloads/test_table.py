@@ -19,12 +19,12 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, OK
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.selects import Part, Query, is_select
-from quorumquake.harness.core.table_keys import TABLE_END, TABLE_PREFIX, index_key, row_key, table_key_name
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.table.feature import TableReads
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.table.keys import TABLE_END, TABLE_PREFIX, index_key, row_key, table_key_name
+from quorumquake.harness.records.table.selects import Part, Query, is_select
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge

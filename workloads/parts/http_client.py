@@ -13,7 +13,7 @@ from quorumquake.cluster.http.service import Connection, NoAnswer, Request, Resp
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import FAIL, INFO, OK, Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.traces import TRACEPARENT, trace_id, traceparent
+from quorumquake.harness.records.traces import TRACEPARENT, trace_id, traceparent
 from quorumquake.workloads.parts.http_mapping import PaymentService
 
 Result = tuple[Literal["ok", "fail", "info"], Any, str | list[Any] | None]

@@ -27,9 +27,9 @@ from quorumquake.harness.config.given_options import resolve_workload_options
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.table_keys import TABLE_PREFIX
 from quorumquake.harness.core.user_errors import explain, method_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.table.keys import TABLE_PREFIX
 from quorumquake.workloads.parts.base import MISTAKE, TxnWorkload
 from quorumquake.workloads.parts.class_checks import check_checkers, check_class
 

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.api import Snapshot, Store, Txn
 from quorumquake.cluster.api.store import Selects
-from quorumquake.harness.core.selects import PARTS, SELECT, TABLE, Part, Query
-from quorumquake.harness.core.table_keys import ROWS, TABLE_END, index_key, row_key
+from quorumquake.harness.records.table.keys import ROWS, TABLE_END, index_key, row_key
+from quorumquake.harness.records.table.selects import PARTS, SELECT, TABLE, Part, Query
 from quorumquake.workloads.parts.bank_client import BankClient
 from quorumquake.workloads.parts.bank_record import AccountKeys, AccountRecord, CorruptRecord, RecordCodec
 

@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.harness.core.rng import Stream, by_weight
-from quorumquake.harness.core.selects import Query, QueryKind
+from quorumquake.harness.records.table.selects import Query, QueryKind
 
 EVERYTHING: Final = ((-(1 << 62), 1 << 62),)
 

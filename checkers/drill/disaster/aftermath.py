@@ -16,10 +16,10 @@ from quorumquake.checkers.drill.failure_times import FailureTimes, seconds
 from quorumquake.checkers.drill.outages import Outage, Region
 from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.payments.audit import Audit
-from quorumquake.harness.core.drill_table import Aftermath, Down, Row, RunbookStep, Transfers
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.drill.table import Aftermath, Down, Row, RunbookStep, Transfers
 
 _IDS: Final = 100  # that are listed
 _TEXT: Final = 2_000  # characters of a command

@@ -22,8 +22,6 @@ from quorumquake.checkers.drill.record import DrillRecord
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.payments.audit import audit_of
 from quorumquake.harness.core.arrays import Mask
-from quorumquake.harness.core.disasters import DISASTERS, SMALL_GAP
-from quorumquake.harness.core.drill_record import Entry
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.text import count, instant, listed, lower_first, printable
@@ -31,6 +29,8 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.drill.disasters import DISASTERS, SMALL_GAP
+from quorumquake.harness.records.drill.entries import Entry
 
 _NAMED: Final = 3  # accounts of one anomaly
 _LOST: Final = "the recovery lost or tore {}"

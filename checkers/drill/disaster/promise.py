@@ -8,10 +8,10 @@ from typing import Final, Literal, NamedTuple
 
 from quorumquake.checkers.drill.attempts import NEVER
 from quorumquake.checkers.drill.record import DrillRecord
-from quorumquake.harness.core.disaster_record import Apart, State
-from quorumquake.harness.core.disasters import DISASTERS, STRICT_STATES
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.drill.disaster_entries import Apart, State
+from quorumquake.harness.records.drill.disasters import DISASTERS, STRICT_STATES
 
 _TWO_SITES: Final = "https://docs.pingcap.com/tidb/stable/two-data-centers-in-one-city-deployment#disaster-recovery"
 _SAFE_TS: Final = "https://docs.pingcap.com/tidb/stable/troubleshoot-stale-read"

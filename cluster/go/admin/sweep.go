@@ -33,7 +33,7 @@ type lockID struct {
 	ForUpdateTS uint64 `json:"for_update_ts"`
 }
 
-// sweptLock is SweptLock of harness/core/settling.py.
+// sweptLock is SweptLock of harness/records/stalls/settling.py.
 type sweptLock struct {
 	Lock    lockID `json:"lock"`
 	Outcome string `json:"outcome"`

@@ -12,7 +12,7 @@ import (
 
 const feedUnsupported = "unsupported" // the error that a new subscription would get again
 
-// rowKinds has the values of RowKind in harness/core/feed.py.
+// rowKinds has the values of RowKind in harness/records/feed.py.
 var rowKinds = map[cdcpb.Event_LogType]string{
 	cdcpb.Event_PREWRITE:    "prewrite",
 	cdcpb.Event_COMMIT:      "commit",

@@ -79,7 +79,7 @@ func PrefixOf(req *tikvrpc.Request) int {
 // WithoutPrefix removes so many bytes of a keyspace's prefix from a key.
 func WithoutPrefix(key []byte, prefix int) []byte { return key[min(prefix, len(key)):] }
 
-// TablePrefix begins the keys of the workload `table`. harness/core/table_keys.py describes them.
+// TablePrefix begins the keys of the workload `table`. harness/records/table/keys.py describes them.
 const TablePrefix = "t\x80\x00qq/tb/"
 
 // IsOurs reports whether quorumquake writes such a key.

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// errUnanswered means that the store may hang, or keeps refusing. Its text is also in harness/core/requests.py.
+// errUnanswered means that the store may hang, or keeps refusing. Its text is also in harness/records/fuzz/requests.py.
 var errUnanswered = errors.New("no answer from TiKV in time")
 
 // regionError is TiKV's refusal to serve a region.

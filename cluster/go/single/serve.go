@@ -1,4 +1,4 @@
-// Package single sends the programs of single requests that harness/core/requests.py describes. It translates their
+// Package single sends the programs of single requests that harness/records/fuzz/requests.py describes. It translates their
 // keys, values and timestamps, and decides nothing.
 //
 // Each finding gets a copy of this package, so it imports only kvproto and gRPC.

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// The first two are also in harness/core/requests.py.
+// The first two are also in harness/records/fuzz/requests.py.
 const (
 	millisecondTS = 1000 // small timestamps in one millisecond
 	skippedMS     = 10   // by a pause

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	unknownMark = "#" // comes before the number of such a field; also in harness/core/requests.py
+	unknownMark = "#" // comes before the number of such a field; also in harness/records/fuzz/requests.py
 	smallLimit  = 1e9 // above all small timestamps
 
 	wireVarint, wireFixed64, wireBytes, wireFixed32 = 0, 1, 2, 5

@@ -10,7 +10,7 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc"
 )
 
-// The steps that give all calls of a program extreme arguments (EDGES in harness/core/steps.py).
+// The steps that give all calls of a program extreme arguments (EDGES in harness/records/fuzz/steps.py).
 const (
 	longKeys   = "long-keys"
 	nestedKeys = "nested-keys"

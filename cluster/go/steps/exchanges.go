@@ -11,7 +11,7 @@ import (
 )
 
 // Exchange counts equal requests about the locks of one transaction that got equal answers. The harness recognises
-// the cause of a finding by them. harness/core/steps.py explains the fields.
+// the cause of a finding by them. harness/records/fuzz/steps.py explains the fields.
 type Exchange struct {
 	Request string      `json:"request"`
 	Txn     int         `json:"txn"`

@@ -10,7 +10,7 @@ import (
 
 const (
 	oldRecords = 10    // TiKV steps over 8 records of a key, and then changes to a seek
-	oldValue   = "old" // OLD in harness/core/steps.py
+	oldValue   = "old" // OLD in harness/records/fuzz/steps.py
 )
 
 func isHistory(step Step) bool {

@@ -22,7 +22,7 @@ const (
 
 const errAbandoned = Abandonment("the transaction was abandoned")
 
-// requestNames has the names by which the steps of a program aim their faults (REQUESTS in harness/core/steps.py).
+// requestNames has the names by which the steps of a program aim their faults (REQUESTS in harness/records/fuzz/steps.py).
 var requestNames = RequestNames{
 	tikvrpc.CmdGet: "read", tikvrpc.CmdBatchGet: "read", tikvrpc.CmdScan: "read",
 	tikvrpc.CmdPessimisticLock: "lock", tikvrpc.CmdPrewrite: "prewrite", tikvrpc.CmdFlush: "prewrite",

@@ -21,7 +21,7 @@ const (
 	cachedAnswers = 2000
 )
 
-// Part is `Part` of harness/core/selects.py: what one answer says about one span of keys.
+// Part is `Part` of harness/records/table/selects.py: what one answer says about one span of keys.
 type Part struct {
 	Store    string    `json:"store"`
 	ServedAs string    `json:"served_as"`

@@ -17,7 +17,7 @@ const (
 	signBit = 1 << 63
 )
 
-// Query is `Query` of harness/core/selects.py.
+// Query is `Query` of harness/records/table/selects.py.
 type Query struct {
 	Kind   string     `json:"kind"`
 	Ranges [][2]int64 `json:"ranges"`

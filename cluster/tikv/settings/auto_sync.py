@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from quorumquake.cluster.tikv.settings.values import Table, value_at
 from quorumquake.harness.config.deployment import Deployment
-from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.records.drill.disasters import DISASTERS
 
 AUTO_SYNC: Final = "dr-auto-sync"  # a replication-mode of PD, and the table of its settings
 MODE: Final = "replication-mode.replication-mode"

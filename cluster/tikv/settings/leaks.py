@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 
 from quorumquake.cluster.tikv.settings.timers import positive_number
 from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at
-from quorumquake.harness.core import leaks
-from quorumquake.harness.core.stall_bound import MARGIN
+from quorumquake.harness.records import leaks
+from quorumquake.harness.records.stalls.bound import MARGIN
 
 _KEEPALIVE: Final = (("time", "10s"), ("timeout", "3s"))
 _CLEAN_TICKS: Final = "raftstore.clean-stale-ranges-tick"

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.tikv.settings.values import Table, duration_ms, value_at
 from quorumquake.harness.core.sizes import parse_size
-from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.records.stalls.bound import Timers
 
 _QUOTAS: Final = ("cpu-time", "write-bandwidth", "read-bandwidth")  # 0 turns each off
 

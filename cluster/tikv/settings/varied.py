@@ -12,7 +12,7 @@ from typing import Any, Final
 from quorumquake.cluster.tikv.releases import lacks
 from quorumquake.cluster.tikv.settings.values import Table, value_at
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.shipped import shipped_findings
+from quorumquake.harness.records.shipped import shipped_findings
 
 # Stored runs draw their settings again from their seeds, so do not change the values of a key.
 CHOICES: Final[Mapping[str, tuple[bool | int | str, ...]]] = {

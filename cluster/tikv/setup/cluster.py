@@ -15,8 +15,8 @@ from quorumquake.cluster.tikv.setup.layout import plain_settings, replicas_of
 from quorumquake.cluster.tikv.setup.store import StoreSetup
 from quorumquake.cluster.tikv.setup.store_labels import describe_labels, labels_beside
 from quorumquake.harness.config.deployment import Deployment
-from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.text import count, escaped
+from quorumquake.harness.records.stalls.bound import Timers
 
 _OF_LEASES: Final = ("raft-base-tick-interval", "raft-election-timeout-ticks", "raft-store-max-leader-lease")
 

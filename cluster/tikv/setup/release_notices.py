@@ -10,8 +10,8 @@ from quorumquake.cluster.tikv.releases import SETTINGS_SINCE, UNPERSISTED_ON_SIN
 from quorumquake.cluster.tikv.settings.values import Table, each_setting, value_at
 from quorumquake.cluster.tikv.settings.varied import UNPERSISTED_BUG, UNPERSISTED_LIMIT, has_unpersisted_bug
 from quorumquake.cluster.tikv.setup.layout import layer_named
-from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.text import listed
+from quorumquake.harness.records.shipped import shipped_findings
 
 _DEFAULT_LIMIT: Final = 1024
 

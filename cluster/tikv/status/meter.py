@@ -17,8 +17,8 @@ from quorumquake.cluster.api.raft import USUAL_REPLICAS
 from quorumquake.cluster.hosts.host import Order
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError
 from quorumquake.cluster.tikv.status.metrics_page import MetricsPage, fetch_page
-from quorumquake.harness.core import reach
-from quorumquake.harness.core.reach import LONG_VALUES, ROWS, Reach, sum_known
+from quorumquake.harness.records import reach
+from quorumquake.harness.records.reach import LONG_VALUES, ROWS, Reach, sum_known
 
 EVERY_S: Final = 30.0  # a page takes much CPU time, but a server that crashes loses what it has counted since
 READ_S: Final = 3.0  # the timeout for a page

@@ -14,7 +14,7 @@ import httpx
 from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample
 
-from quorumquake.harness.core import reach
+from quorumquake.harness.records import reach
 
 PAGE_BYTES: Final = 64 * 2**20  # a page has 2 MB
 

@@ -12,8 +12,8 @@ from typing import Any
 import httpx
 
 from quorumquake.cluster.api.stalls import Answer
-from quorumquake.harness.core.probes import ReplicaState
 from quorumquake.harness.core.text import printable
+from quorumquake.harness.records.stalls.probes import ReplicaState
 
 
 async def read_replica_state(

@@ -13,9 +13,9 @@ from quorumquake.cluster.tikv.settings.values import Table, table_with
 from quorumquake.harness.config.deployment import Deployment, Labels, Server, Sites
 from quorumquake.harness.config.docker_options import MOST_REPLICAS
 from quorumquake.harness.config.toml_file import toml_value
-from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import count, listed, printable
+from quorumquake.harness.records.drill.disasters import DISASTERS
 
 # --two-sites takes these where the files say nothing.
 _USUAL: Final = {"label-key": "site", "primary": "east", "dr": "west", "primary-replicas": 2, "dr-replicas": 1}

@@ -16,12 +16,12 @@ from quorumquake.harness.campaigns.drill.plan import PlannedDrill, as_outcome
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.check.stored_run import read_results
-from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, length
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, plan_run, used_client
 from quorumquake.harness.run.run import Finished, run

@@ -13,7 +13,6 @@ from quorumquake.harness.campaigns.drill.rank_test import RELEVANT_SHARE, RISK, 
 from quorumquake.harness.campaigns.drill.verdict import loss_phrase
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.command_options import MOST_REPEATS
-from quorumquake.harness.core.drill_table import Row
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.outcomes.drill import (
@@ -30,6 +29,7 @@ from quorumquake.harness.outcomes.drill import (
     Unit,
 )
 from quorumquake.harness.outcomes.drill_summary import amount_words, figures_of, rows_of, summary_of
+from quorumquake.harness.records.drill.table import Row
 from quorumquake.reports.console import as_json, show
 from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
 

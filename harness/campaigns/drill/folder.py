@@ -17,11 +17,11 @@ from quorumquake.harness.campaigns.tally import followed
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.check.findings import reported_findings
 from quorumquake.harness.check.stored_run import read_results, read_spec
-from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.history.run_folder import LATEST, REPORT, SPEC, RunFolder
 from quorumquake.harness.outcomes.drill import DRILL_PAGE, DRILL_RESULT, WORKLOAD, DrillResult, Repeat, is_drill_folder
 from quorumquake.harness.outcomes.trial import RunOutcome, verdict_of
+from quorumquake.harness.records.drill.table import FAILURES
 from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.harness.stored.spec import spec_content
 from quorumquake.reports.drill.page import write_drill_page

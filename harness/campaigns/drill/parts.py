@@ -7,10 +7,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from quorumquake.harness.core.disasters import ALL_DISASTERS, DISASTERS
-from quorumquake.harness.core.drill_table import Row, Table, Transfers
 from quorumquake.harness.core.errors import worst_code
 from quorumquake.harness.outcomes.drill import Repeat
+from quorumquake.harness.records.drill.disasters import ALL_DISASTERS, DISASTERS
+from quorumquake.harness.records.drill.table import Row, Table, Transfers
 
 
 def parts_of(failures: Sequence[str], options: Mapping[str, Any]) -> list[dict[str, Any]]:

@@ -20,8 +20,6 @@ from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.command_options import SHAPING_A_DRILL
 from quorumquake.harness.config.given_options import read_settings
 from quorumquake.harness.config.options import SERVERS, RunSpec
-from quorumquake.harness.core.drill_record import DRILL, Baseline, Begin, Entry
-from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.record import UnusableRecord
@@ -30,6 +28,8 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.drill import DrillResult, Repeat
 from quorumquake.harness.outcomes.drill_summary import summarise
 from quorumquake.harness.outcomes.trial import RunOutcome, verdict_of
+from quorumquake.harness.records.drill.entries import DRILL, Baseline, Begin, Entry
+from quorumquake.harness.records.drill.table import table_of
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.many_runs import reported_phrase, shown_warnings

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from quorumquake.checkers.drill.service import has_failures
 from quorumquake.harness.core.errors import ExitCode, worst_code
-from quorumquake.harness.core.losses import is_permitted_loss
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.outcomes.drill import DrillResult, Repeat
 from quorumquake.harness.outcomes.drill_summary import known_losses
+from quorumquake.harness.records.losses import is_permitted_loss
 
 
 def verdict_of_drill(drill: DrillResult, shortfall: str, *, is_interrupted: bool) -> tuple[ExitCode, str]:

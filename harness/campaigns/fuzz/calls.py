@@ -7,8 +7,8 @@ from typing import Final
 
 from quorumquake.cluster.tikv.releases import CALLS_SINCE, Release, has_call, is_older, release_name
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.shipped import shipped_findings
-from quorumquake.harness.core.steps import EDGES, ORDERS, SUBSCRIBE
+from quorumquake.harness.records.fuzz.steps import EDGES, ORDERS, SUBSCRIBE
+from quorumquake.harness.records.shipped import shipped_findings
 
 _SHARED_LOCK: Final = "shared-lock"
 _ONLY_OURS: Final = (*ORDERS, *EDGES, SUBSCRIBE, "repeat", "open-scan", "open-reverse-scan")

@@ -13,8 +13,8 @@ from quorumquake.checkers.store.programs import judge
 from quorumquake.cluster.api.stalls import Probes
 from quorumquake.cluster.tikv.stalls import ProbedCluster, open_probes
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.probes import ReplicaState
-from quorumquake.harness.core.steps import ORDERS, Program, Trace
+from quorumquake.harness.records.fuzz.steps import ORDERS, Program, Trace
+from quorumquake.harness.records.stalls.probes import ReplicaState
 
 RunPrograms = Callable[[Sequence[Program]], Awaitable[list[Trace | None]]]
 

@@ -25,12 +25,12 @@ from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.request_steps import BASIC
-from quorumquake.harness.core.request_steps import KINDS as REQUEST_KINDS
-from quorumquake.harness.core.steps import KINDS, SUBSCRIBE, Program
 from quorumquake.harness.core.text import length
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.records.fuzz.request_steps import BASIC
+from quorumquake.harness.records.fuzz.request_steps import KINDS as REQUEST_KINDS
+from quorumquake.harness.records.fuzz.steps import KINDS, SUBSCRIBE, Program
 from quorumquake.harness.run.servers import fields_of_run, with_topology_read
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.fuzz import fuzz_facts, fuzz_text, outcomes_of

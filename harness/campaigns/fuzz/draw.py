@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from quorumquake.harness.campaigns.fuzz.weights import WEIGHTS
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.core.steps import (
+from quorumquake.harness.records.fuzz.steps import (
     EDGES,
     HISTORIES,
     KEYS,

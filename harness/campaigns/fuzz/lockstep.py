@@ -18,8 +18,8 @@ from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.config.given_options import RESERVED_ADDRESSES
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.records.fuzz.steps import Program, Trace
 
 AGAINST: Final = "against"  # the folder of the other build's logs
 

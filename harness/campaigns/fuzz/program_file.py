@@ -7,12 +7,21 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.core import request_steps
 from quorumquake.harness.core.encoding import decode
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.input_limits import TOML_SIZE, read_bytes
-from quorumquake.harness.core.steps import ENDS, KEYS, MODES_OF_CALL, MOST_TXNS, SET_UPS, SUBSCRIBE, Program, Step
 from quorumquake.harness.core.text import count, either
+from quorumquake.harness.records.fuzz import request_steps
+from quorumquake.harness.records.fuzz.steps import (
+    ENDS,
+    KEYS,
+    MODES_OF_CALL,
+    MOST_TXNS,
+    SET_UPS,
+    SUBSCRIBE,
+    Program,
+    Step,
+)
 
 _MOST_STEPS: Final = 200  # more than are ever drawn
 

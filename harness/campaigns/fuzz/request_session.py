@@ -27,11 +27,11 @@ from quorumquake.harness.campaigns.fuzz.servers import versions_of
 from quorumquake.harness.campaigns.fuzz.session import FuzzSession
 from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.request_steps import BASIC
-from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.outcomes.crash import Crash
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
+from quorumquake.harness.records.fuzz.request_steps import BASIC
+from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.tuning import batch_scheduling
 from quorumquake.reports.console import say

@@ -16,8 +16,8 @@ from quorumquake.cluster.request_model.store import ModelPanic, ModelStore
 from quorumquake.harness.campaigns.fuzz.requests.play import answered_by, play
 from quorumquake.harness.campaigns.fuzz.requests.situations import keys_met, lock_state, shape_of, timestamp_of
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
-from quorumquake.harness.core.requests import LONG, Ask, Message
-from quorumquake.harness.core.steps import Program, Trace
+from quorumquake.harness.records.fuzz.requests import LONG, Ask, Message
+from quorumquake.harness.records.fuzz.steps import Program, Trace
 
 _LAST_REQUESTS: Final = 3  # the feed handles a request after its answer, so it may crash a little later
 _DEPTHS: Final = (1, 3)  # how many of a key's newest records stay alike

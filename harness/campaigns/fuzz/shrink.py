@@ -14,8 +14,8 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.fuzz.requests.edits import plainer_request, renumbered
-from quorumquake.harness.core.request_steps import EVENTS
-from quorumquake.harness.core.steps import AIMED_FAULTS, COMMITS, LOCKS, READS, REQUESTS, WRITES, Program, Step
+from quorumquake.harness.records.fuzz.request_steps import EVENTS
+from quorumquake.harness.records.fuzz.steps import AIMED_FAULTS, COMMITS, LOCKS, READS, REQUESTS, WRITES, Program, Step
 
 Fails = Callable[[Program], bool]
 

@@ -12,10 +12,10 @@ import msgspec
 from quorumquake.cluster.tikv.clients.client_go.fuzz.interpreter import go_source
 from quorumquake.harness.campaigns.fuzz.requests.standalone import source_of
 from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, Count, Tally, read_tally
-from quorumquake.harness.core.steps import Trace
 from quorumquake.harness.history.run_folder import REPORT, write_whole
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
+from quorumquake.harness.records.fuzz.steps import Trace
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.reports.fuzz import render_fuzz
 from quorumquake.reports.known import draft_entry

@@ -13,9 +13,9 @@ from quorumquake.cluster.api import Cluster, OnStep, ignore_step
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.fuzz.lanes import Lanes
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.crash import Crash
+from quorumquake.harness.records.fuzz.steps import Program, Trace
 
 _LOOK_EVERY_S: Final = 1.0
 

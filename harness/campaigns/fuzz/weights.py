@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from quorumquake.harness.core.steps import COMMITS, LOCKS, MOST_TXNS, SOURCES, WRITES
+from quorumquake.harness.records.fuzz.steps import COMMITS, LOCKS, MOST_TXNS, SOURCES, WRITES
 
 DEFAULT_MODE: Final = ""  # a read from the leader, a two-phase commit, or a lock that returns no values
 

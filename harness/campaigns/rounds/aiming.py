@@ -16,9 +16,9 @@ from quorumquake.harness.campaigns.rounds.guide import Guide
 from quorumquake.harness.campaigns.rounds.length import SHORTEST_S
 from quorumquake.harness.campaigns.rounds.sort import Sort, Turn
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
-from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.records.diffs import Diff
 from quorumquake.nemesis.failpoint_faults import FailpointDelay
 from quorumquake.nemesis.registry import FAILPOINTS
 

@@ -19,8 +19,8 @@ from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import CLIENT, SERVERS
 from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.rng import Stream, by_weight
-from quorumquake.harness.core.selects import TABLE
 from quorumquake.harness.history.fault_table import nemesis_row
+from quorumquake.harness.records.table.selects import TABLE
 from quorumquake.harness.run.asked import read_asked_run
 from quorumquake.nemesis.registry import CHURN, NEMESES, RAFT
 from quorumquake.workloads.parts.hot_account import HOT_NEEDS, LONG_RUN

@@ -44,7 +44,6 @@ from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS,
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.option_table import SIM
 from quorumquake.harness.config.options import RUN, RunSpec
-from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import (
     EnvironmentFailure,
     ExitCode,
@@ -55,6 +54,7 @@ from quorumquake.harness.core.errors import (
 )
 from quorumquake.harness.core.text import count
 from quorumquake.harness.outcomes.rounds import RoundsSummary
+from quorumquake.harness.records.diffs import Diff
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.nemesis.registry import NEMESES, NemesisOption

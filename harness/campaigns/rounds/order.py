@@ -14,9 +14,9 @@ from quorumquake.harness.campaigns.rounds.groups import Key
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round
 from quorumquake.harness.check.findings import failure_finding
 from quorumquake.harness.config.command_options import OF_RULES
-from quorumquake.harness.core.changed_code import ChangedCode
 from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.records.changed_code import ChangedCode
 
 
 class RoundOrder(msgspec.Struct, frozen=True):

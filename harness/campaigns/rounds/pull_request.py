@@ -8,10 +8,10 @@ from quorumquake.harness.campaigns.rounds.aiming import describe_aims
 from quorumquake.harness.campaigns.rounds.choices import SMALL_LIMITS
 from quorumquake.harness.campaigns.rounds.sort import leaves_load_open
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
-from quorumquake.harness.core.diffs import read_diff
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
 from quorumquake.harness.outcomes.changed_lines import write_lcov
 from quorumquake.harness.outcomes.rounds import RoundsSummary
+from quorumquake.harness.records.diffs import read_diff
 from quorumquake.reports.changed_lines import announcement
 from quorumquake.reports.console import say
 

@@ -15,7 +15,7 @@ from quorumquake.harness.config.command_options import OF_RULES
 from quorumquake.harness.config.options import ADVISORY, SERVERS
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.core.shipped import Trials
+from quorumquake.harness.records.shipped import Trials
 from quorumquake.harness.run.plan import Plan
 
 _NOT_OF_LOAD: Final = {*SERVERS, *OF_RULES, *ADVISORY, "client-anomalies", "known", "only-new", "no-keep-data"}

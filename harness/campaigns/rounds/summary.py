@@ -22,7 +22,6 @@ from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.steps import Program
 from quorumquake.harness.history.run_folder import REPORT, read_if_sound
 from quorumquake.harness.outcomes.changed_lines import ChangedLines, changed_lines
 from quorumquake.harness.outcomes.known import entries_of
@@ -37,6 +36,7 @@ from quorumquake.harness.outcomes.rounds import (
     SharedTrait,
 )
 from quorumquake.harness.outcomes.trial import verdict_of
+from quorumquake.harness.records.fuzz.steps import Program
 from quorumquake.nemesis.registry import NemesisOption
 from quorumquake.reports.rounds import round_numbers
 

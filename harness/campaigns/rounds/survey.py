@@ -23,9 +23,9 @@ from quorumquake.harness.campaigns.rounds.deep_run import round_spec
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.ruled_out import describe_ruled_out
 from quorumquake.harness.config.docker_options import DockerOptions
-from quorumquake.harness.core.changed_code import ChangedCode
-from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.records.changed_code import ChangedCode
+from quorumquake.harness.records.diffs import Diff
 from quorumquake.harness.run.clusters import offer_of, without_engine
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.nemesis.network_faults import ZoneLoss

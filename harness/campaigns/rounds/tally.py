@@ -8,12 +8,12 @@ import msgspec
 
 from quorumquake.harness.campaigns.tally import Count, Tally
 from quorumquake.harness.config.command_options import OF_LOCKSTEP
-from quorumquake.harness.core.changed_code import ChangedCode, LineCounts
-from quorumquake.harness.core.diffs import Diff
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.results import AcceptedAnomaly
 from quorumquake.harness.outcomes.rounds import LeftOut
+from quorumquake.harness.records.changed_code import ChangedCode, LineCounts
+from quorumquake.harness.records.diffs import Diff
+from quorumquake.harness.records.results import AcceptedAnomaly
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 FolderName = Annotated[str, msgspec.Meta(pattern=r"^(\w[\w-]*)?\Z")]  # a tally must not lead out of its folder

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from quorumquake.harness.commit_record.record import FeedRecord, Pairs
-from quorumquake.harness.core.backups import View, crc64, value_text
-from quorumquake.harness.core.feed import HEAD
+from quorumquake.harness.records.backups import View, crc64, value_text
+from quorumquake.harness.records.feed import HEAD
 
 if TYPE_CHECKING:  # a check loads no client
     from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, Digest, OfRange

@@ -11,13 +11,13 @@ from typing import Final, NoReturn, TypeVar
 from quorumquake.cluster.api import Faults
 from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.core.errors import describe
-from quorumquake.harness.core.feed import Began, Complete, Stuck, Tick
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.features.backups.connection import WORK_S, CallFailed, Connection, Unsupported
 from quorumquake.harness.features.backups.ingests import AFTER_TAG, Ingests
 from quorumquake.harness.features.backups.log_task import LogTask
 from quorumquake.harness.features.backups.open_commits import OpenCommits
 from quorumquake.harness.features.backups.restores import RESTORED, Restores
+from quorumquake.harness.records.feed import Began, Complete, Stuck, Tick
 from quorumquake.harness.system.aio import retry
 from quorumquake.nemesis.churn import attempt
 

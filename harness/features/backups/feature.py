@@ -14,12 +14,9 @@ from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.config.options import RunOptions, RunSpec
-from quorumquake.harness.core.backups import BACKUPS
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Section, Workload
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.stall_bound import MARGIN
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import AddedFaults, BackgroundTask, CheckCase, ServerNeeds
 from quorumquake.harness.features.backups.connection import BackupRecord, Connection
@@ -28,6 +25,9 @@ from quorumquake.harness.features.backups.open_commits import OpenCommits
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.backups import BACKUPS
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.stalls.bound import MARGIN
 from quorumquake.nemesis.storage_faults import StorageFault
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 

@@ -7,9 +7,9 @@ import itertools
 from typing import Final
 
 from quorumquake.cluster.api import Faults
-from quorumquake.harness.core.backups import Found, Ingested
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.features.backups.connection import CALL_S, WORK_S, CallFailed, Connection, succeeded
+from quorumquake.harness.records.backups import Found, Ingested
 from quorumquake.nemesis.churn import attempt, has_border
 
 TAG: Final = b"qi000000"  # replaces the first bytes of the run's prefix

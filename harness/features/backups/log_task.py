@@ -6,7 +6,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, NoReturn
 
-from quorumquake.harness.core.backups import (
+from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.features.backups.connection import CALL_S, CallFailed, Connection
+from quorumquake.harness.records.backups import (
     POLL_MS,
     Announced,
     Flushed,
@@ -17,8 +19,6 @@ from quorumquake.harness.core.backups import (
     Waited,
     value_text,
 )
-from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.features.backups.connection import CALL_S, CallFailed, Connection
 
 _LOOK_S: Final = 0.5  # a wrong checkpoint shows only until the next flush
 _ANNOUNCE_S: Final = 1.0

@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import Final
 
-from quorumquake.harness.core.backups import BACKUPS, Settled
-from quorumquake.harness.core.feed import Attempt, Outcome
 from quorumquake.harness.features.backups.connection import Connection, succeeded
+from quorumquake.harness.records.backups import BACKUPS, Settled
+from quorumquake.harness.records.feed import Attempt, Outcome
 
 _OF_COMMITS: Final = (b'["attempt",', b'["outcome",')
 _SETTLE_S: Final = 10.0

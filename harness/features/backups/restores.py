@@ -7,10 +7,10 @@ import itertools
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, Literal
 
-from quorumquake.harness.core.backups import Failed, Restored, Sum, Summed
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.features.backups.connection import CALL_S, WORK_S, CallFailed, Connection
 from quorumquake.harness.features.backups.log_task import LogTask
+from quorumquake.harness.records.backups import Failed, Restored, Sum, Summed
 
 if TYPE_CHECKING:
     from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply

@@ -10,8 +10,8 @@ from typing import Any, Final, Protocol, cast
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.feed import ChangeFeed, FalseStart, FalseStarts, Subscription
 from quorumquake.harness.commit_record.record import FeedRecord
-from quorumquake.harness.core.feed import SafePoint
 from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.records.feed import SafePoint
 
 PAGE: Final = 128  # keys in one read of a snapshot
 _FALSE_START_ONE_IN: Final = 3  # subscriptions

@@ -15,9 +15,7 @@ from quorumquake.harness.commit_record.feature import RecordsCommits
 from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.commit_record.store import Recording
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.core.interfaces import Checker, Section
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import BackgroundTask, CheckCase
@@ -25,6 +23,8 @@ from quorumquake.harness.features.change_feed.connection import FeedConnection, 
 from quorumquake.harness.features.change_feed.service_safe_point import NOTE, ServiceSafePoint
 from quorumquake.harness.features.change_feed.subscriber import Subscriber
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.feed import FEED
+from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.registry import prefix_of, traits_of
 
 

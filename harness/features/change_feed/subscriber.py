@@ -10,12 +10,12 @@ from typing import Final, TypeVar
 
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.harness.commit_record.store import Recording
-from quorumquake.harness.core.feed import Began, Complete, Stuck, Tick
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.features.change_feed.connection import FeedConnection, FeedStuck, now_s
 from quorumquake.harness.features.change_feed.follower import SILENT, Follower
 from quorumquake.harness.features.change_feed.service_safe_point import ServiceSafePoint
+from quorumquake.harness.records.feed import Began, Complete, Stuck, Tick
 from quorumquake.harness.system.aio import retry
 
 T = TypeVar("T")

@@ -27,12 +27,12 @@ from quorumquake.harness.core.generators import each, phases, time_limit, unless
 from quorumquake.harness.core.interfaces import PENDING, Checker, Generator
 from quorumquake.harness.core.interpreter import words
 from quorumquake.harness.core.op import COLD_KEYS, FINAL, NEMESIS, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase
 from quorumquake.harness.features.deep.lone_key import get_at_safe_ts, put_in_one_phase, split_off
 from quorumquake.harness.features.deep.safe_point import LEAST_REACH_MS, Interleaved
+from quorumquake.harness.records.results import Results
 from quorumquake.nemesis.registry import RAFT
 from quorumquake.workloads.parts.registry import traits_of
 

@@ -19,7 +19,6 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import observed
 from quorumquake.harness.core.interfaces import Generator, Workload
 from quorumquake.harness.core.op import COLLECT, NEMESIS, STORM, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
@@ -28,6 +27,7 @@ from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds, S
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.fault_table import TABLE
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.tested_system import system_of
 from quorumquake.nemesis.registry import ALL, DEEP
 from quorumquake.nemesis.schedule_builder import ElectionTimes

@@ -7,14 +7,14 @@ from typing import Any, Final, Literal, NamedTuple
 
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.api.facilities import facilities_of
-from quorumquake.harness.core.disasters import DISASTER, DISASTERS
-from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
 from quorumquake.harness.core.op import UPGRADE
-from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.fault_table import kind_row
+from quorumquake.harness.records.drill.disasters import DISASTER, DISASTERS
+from quorumquake.harness.records.drill.table import FAILURES
+from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.nemesis.blast_radius import OF_NODES, why_not_on
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
 from quorumquake.nemesis.registry import ALL, why_no_fault

@@ -15,13 +15,10 @@ from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import RunOptions, RunSpec
-from quorumquake.harness.core.disasters import DISASTERS, disaster_among
-from quorumquake.harness.core.drill_record import DRILL, Entry
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, any_of, later, observed, on_nemesis, unless
 from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section, Workload
 from quorumquake.harness.core.op import DUE, HEAL_ALL, INVOKE, OK, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
 from quorumquake.harness.features.drill.disaster import options as of_disasters
@@ -35,6 +32,9 @@ from quorumquake.harness.features.drill.watch import Watch
 from quorumquake.harness.history.fault_rows import Setup
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.recorded_check import RecordedCheck
+from quorumquake.harness.records.drill.disasters import DISASTERS, disaster_among
+from quorumquake.harness.records.drill.entries import DRILL, Entry
+from quorumquake.harness.records.results import Results
 from quorumquake.nemesis.registry import ALL
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology

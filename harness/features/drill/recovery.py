@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.cluster.api.drill import SLOW_SCORE, Lookout
-from quorumquake.harness.core.drill_record import Ended
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.feature import Run
 from quorumquake.harness.features.drill.catch_up import CatchUp, find_silent, replicas_on
 from quorumquake.harness.features.drill.service import ServiceLevel
 from quorumquake.harness.features.drill.watch import Watch
+from quorumquake.harness.records.drill.entries import Ended
 from quorumquake.nemesis.situation import PD
 
 LIMIT_NS: Final = 300 * SECOND

@@ -10,8 +10,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from quorumquake.checkers.drill.service import why_no_baseline
 from quorumquake.cluster.api.drill import Lookout
 from quorumquake.cluster.api.facilities import facilities_of
-from quorumquake.harness.core.drill_record import Baseline, Begin, Ended, Entry, Skipped, Started
-from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import UPGRADE, Op
 from quorumquake.harness.core.planned import PlannedFault
@@ -23,6 +21,8 @@ from quorumquake.harness.features.drill.orders import Orders
 from quorumquake.harness.features.drill.recovery import Recovery
 from quorumquake.harness.features.drill.service import ServiceLevel
 from quorumquake.harness.features.drill.watch import Watch
+from quorumquake.harness.records.drill.entries import Baseline, Begin, Ended, Entry, Skipped, Started
+from quorumquake.harness.records.drill.table import FAILURES
 from quorumquake.nemesis.blast_radius import why_not_on
 from quorumquake.nemesis.drill import DrillPlan, PlannedFailure
 from quorumquake.nemesis.registry import FAULTS

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorumquake.harness.config.options import RunOptions
-from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.records.stalls.bound import Timers
 
 
 def notes_on_timers(options: RunOptions) -> list[str]:

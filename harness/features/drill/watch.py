@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final
 
 from quorumquake.cluster.api.drill import Lookout, SeenRegion, SeenStores
-from quorumquake.harness.core.drill_record import Entry, Event, Regions, Strain
 from quorumquake.harness.core.text import count, either, size
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
+from quorumquake.harness.records.drill.entries import Entry, Event, Regions, Strain
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.tuning import usable_cores
 

@@ -16,7 +16,6 @@ from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import load_common
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import describe
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Anomaly, Incident
@@ -28,6 +27,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Occasion
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.records.results import Results
 from quorumquake.workloads.parts.registry import traits_of
 
 MOST_KEYS: Final = 64

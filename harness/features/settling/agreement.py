@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from quorumquake.cluster.api.replicas import catch_up
 from quorumquake.cluster.api.stalls import Route
-from quorumquake.harness.core.probes import ReplicaState
+from quorumquake.harness.records.stalls.probes import ReplicaState
 
 
 def leader_of(states: Mapping[str, ReplicaState]) -> str:

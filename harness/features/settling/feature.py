@@ -19,9 +19,6 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, desc
 from quorumquake.harness.core.generators import at_times, observed, on_nemesis, phases
 from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
-from quorumquake.harness.core.probes import PROBES, Begin, Conditions, End
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.settling import SweptLock
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.feature import BackgroundTask, CheckCase, NemesisOps, Phase, Settings
 from quorumquake.harness.features.settling.first_look import FirstLooker
@@ -36,6 +33,9 @@ from quorumquake.harness.history.fault_table import needs_setup
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.recorded_check import RecordedCheck
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.stalls.probes import PROBES, Begin, Conditions, End
+from quorumquake.harness.records.stalls.settling import SweptLock
 from quorumquake.nemesis.registry import NEMESES
 from quorumquake.workloads.parts.registry import prefix_of
 

@@ -14,11 +14,11 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.api.stalls import Answer, Route, SafeTs
 from quorumquake.cluster.api.store import LOGICAL_BITS
-from quorumquake.harness.core.probes import WITHOUT_WRITE, Attempt, FirstLook, Kind, ReplicaState, Subject
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.features.settling import agreement
 from quorumquake.harness.features.settling.prober import SWEEP_NS, Prober
 from quorumquake.harness.features.settling.routing import Reply
+from quorumquake.harness.records.stalls.probes import WITHOUT_WRITE, Attempt, FirstLook, Kind, ReplicaState, Subject
 from quorumquake.harness.system.aio import all_of
 
 _GRACE: Final = 6  # the sweeps in which a failure that cannot be judged may still pass

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.harness.core.settling import LockId, SurvivingLock, SweptLock
+from quorumquake.harness.records.stalls.settling import LockId, SurvivingLock, SweptLock
 
 
 class LockProbe:

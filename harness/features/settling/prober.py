@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from quorumquake.checkers.progress.stalls import StallFinder
 from quorumquake.cluster.api.stalls import Answer, Probes, Route
 from quorumquake.cluster.api.store import LOGICAL_BITS
-from quorumquake.harness.core.probes import Attempt, Conditions, ReplicaState, Subject, Sweep
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
 from quorumquake.harness.features.settling.record import ProbeRecord
 from quorumquake.harness.features.settling.routing import DEADLINE_S, Deadlines, Reply, Request, Router
+from quorumquake.harness.records.stalls.probes import Attempt, Conditions, ReplicaState, Subject, Sweep
 from quorumquake.harness.system.aio import all_of
 
 SWEEP_NS: Final = SECOND  # at least

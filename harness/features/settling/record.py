@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from quorumquake.harness.core.probes import Begin, Entry
 from quorumquake.harness.core.record import Writer
+from quorumquake.harness.records.stalls.probes import Begin, Entry
 
 
 class ProbeRecord:

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from quorumquake.checkers.progress.explain import symptom_of
 from quorumquake.cluster.api.replicas import catch_up
 from quorumquake.cluster.api.stalls import Answer, Route
-from quorumquake.harness.core.probes import Attempt, ReplicaState, Subject
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.settling.prober import Prober, key_name
 from quorumquake.harness.features.settling.routing import Reply
+from quorumquake.harness.records.stalls.probes import Attempt, ReplicaState, Subject
 from quorumquake.harness.system.aio import all_of
 
 TRANSFER_NS: Final = 3 * SECOND  # a transfer that takes longer counts as refused

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.api.stalls import Answer, Route
-from quorumquake.harness.core.probes import Subject
+from quorumquake.harness.records.stalls.probes import Subject
 
 DEADLINE_S: Final = 2.0
 LEADER_PATIENCE_S: Final = 50.0  # client-go's maxReplicaAttemptTime

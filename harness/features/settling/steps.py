@@ -11,13 +11,13 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from quorumquake.harness.core.probes import WITHOUT_WRITE
-from quorumquake.harness.core.settling import SettleResult
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.settling.comparison import compare_replicas
 from quorumquake.harness.features.settling.locks import LockProbe
 from quorumquake.harness.features.settling.prober import Prober
 from quorumquake.harness.features.settling.regions import RegionProbe
+from quorumquake.harness.records.stalls.probes import WITHOUT_WRITE
+from quorumquake.harness.records.stalls.settling import SettleResult
 
 PATIENCE: Final = 2  # times the bound, so that a machine that is slow at times can still prove a stall
 _LAST_TRIES_NS: Final = 10 * SECOND  # after the bound, in which a request to another replica may cure a stall

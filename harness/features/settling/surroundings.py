@@ -10,7 +10,7 @@ from typing import Final
 from quorumquake.checkers.progress.stalls import LIBRARY_FAILURES
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import INVOKE, OK, REQUESTS, Op
-from quorumquake.harness.core.probes import Conditions
+from quorumquake.harness.records.stalls.probes import Conditions
 from quorumquake.nemesis.active_faults import ActiveFault
 from quorumquake.workloads.parts.registry import traits_of
 

@@ -8,11 +8,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.api.stalls import Answer, Route
-from quorumquake.harness.core.probes import Attempt
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.settling.prober import Prober
 from quorumquake.harness.features.settling.routing import Reply
 from quorumquake.harness.features.settling.surroundings import FailingKey, KeyWatch
+from quorumquake.harness.records.stalls.probes import Attempt
 from quorumquake.harness.system.aio import all_of
 
 _IDLE_NS: Final = 2 * SECOND  # without an operation

@@ -19,16 +19,16 @@ from quorumquake.harness.core.errors import UsageError, describe
 from quorumquake.harness.core.generators import any_of, at_times, on_nemesis, time_limit, unless
 from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
 from quorumquake.harness.core.op import INFO, NEMESIS, STORM, Op
-from quorumquake.harness.core.probes import End
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.storm_record import STORM_RECORD
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.time import MILLISECOND, Clock
 from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
 from quorumquake.harness.history.fault_table import nemeses_where
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.recorded_check import RecordedCheck
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.stalls.probes import End
+from quorumquake.harness.records.storm.entries import STORM_RECORD
 from quorumquake.harness.system.tuning import usable_cores
 from quorumquake.nemesis.client import Performed, carry_out
 from quorumquake.nemesis.schedule import Schedule

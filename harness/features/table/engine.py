@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.core.table_keys import TABLE_END, TABLE_PREFIX
 from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.records.table.keys import TABLE_END, TABLE_PREFIX
 
 if TYPE_CHECKING:
     from quorumquake.cluster.tikv.pd.api import PdApi

@@ -12,14 +12,14 @@ from quorumquake.checkers.table.checker import TableChecker
 from quorumquake.harness.config.options import SERVERS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Section, Workload
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.selects import TABLE
-from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import CheckCase, Feature, ServerNeeds
 from quorumquake.harness.features.table.engine import engine_settings, load_and_evict
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.shipped import shipped_findings
+from quorumquake.harness.records.table.selects import TABLE
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.reports.table import table_sections
 from quorumquake.workloads.table import ENGINE_MB, LOOKUPS, MIN_LOOKUPS, Table

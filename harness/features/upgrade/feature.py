@@ -17,7 +17,6 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import NextOp, Wrapper, any_of, deferred, sequence, time_limit, until
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Context, Generator, Section
 from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
@@ -25,6 +24,7 @@ from quorumquake.harness.features.upgrade.steps import BETWEEN_NS, STEP_NS, Roll
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
 from quorumquake.nemesis.client import carry_out
 from quorumquake.nemesis.schedule import Schedule, UpgradePlan
 from quorumquake.nemesis.situation import Topology

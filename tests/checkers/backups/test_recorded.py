@@ -15,8 +15,13 @@ from quorumquake.checkers.backups.checker import BackupChecker, judge
 from quorumquake.checkers.backups.log import ANNOUNCED
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import recognise_anomaly
-from quorumquake.harness.core import backups
-from quorumquake.harness.core.backups import (
+from quorumquake.harness.core.facts import Facts
+from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records import backups
+from quorumquake.harness.records.backups import (
     BACKUPS,
     Announced,
     Flushed,
@@ -27,13 +32,8 @@ from quorumquake.harness.core.backups import (
     Summed,
     crc64,
 )
-from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.feed import ABSENT, Attempt, Began, Complete, Outcome
-from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.history.history import History
-from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.feed import ABSENT, Attempt, Began, Complete, Outcome
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.story.build import build_story
 
 pytestmark = pytest.mark.usefixtures("nonsense")

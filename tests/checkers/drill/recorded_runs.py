@@ -8,8 +8,8 @@ from pathlib import Path
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.check.whole_run import check_run
-from quorumquake.harness.core.drill_table import table_of
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.run.stored import check_of
 
 RECORDED = Path(__file__).with_name("recorded")

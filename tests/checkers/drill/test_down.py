@@ -14,8 +14,8 @@ from quorumquake.checkers.drill.down import measure_down, remarks_on
 from quorumquake.checkers.drill.failure_times import FailureTimes
 from quorumquake.checkers.drill.outages import regions_of
 from quorumquake.checkers.drill.service import Load
-from quorumquake.harness.core.drill_record import Regions, Strain
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.drill.entries import Regions, Strain
 from tests.support.properties import examples
 
 FAULT, REPAIR, END, DEADLINE = 10, 50, 70, 3

@@ -5,11 +5,11 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.drill.checker import DrillChecker
-from quorumquake.harness.core.drill_record import DRILL, Begin, Ended, Event, Regions, Skipped, Started
-from quorumquake.harness.core.drill_table import DRILL_CHECKER, Table, Transfers, table_of
 from quorumquake.harness.core.op import OK
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.drill.entries import DRILL, Begin, Ended, Event, Regions, Skipped, Started
+from quorumquake.harness.records.drill.table import DRILL_CHECKER, Table, Transfers, table_of
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.workloads.payments import Payments

@@ -7,7 +7,11 @@ import msgspec
 import pytest
 
 from quorumquake.checkers.feed.checker import FeedChecker
-from quorumquake.harness.core.feed import (
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.history import History
+from quorumquake.harness.records.feed import (
     END,
     FEED,
     Attempt,
@@ -24,10 +28,6 @@ from quorumquake.harness.core.feed import (
     Tick,
     brief,
 )
-from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.history import History
 
 HISTORY = History.from_ops([Op(0, 1, 0, INVOKE, "write", 1), Op(1, 2, 0, OK, "write", 1, ext={"start_ts": 20})])
 READY = Row("initialized")

@@ -6,11 +6,11 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents.diagnosis import with_incidents
 from quorumquake.checkers.incidents.gist import after_gist, gist
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.wording import headline
 
 WHERE = "egion 76 on kv4 went wrong"

@@ -11,7 +11,7 @@ from quorumquake.checkers.library.breach_rules import AnyBreach
 from quorumquake.checkers.library.call_rules import AnyCall
 from quorumquake.checkers.library.mistakes import NotedMistake
 from quorumquake.checkers.library.review import Review, judge_again
-from quorumquake.harness.core.mistakes import Mistake, harm_of
+from quorumquake.harness.records.library import Mistake, harm_of
 from quorumquake.harness.system.go_program import GO_SOURCES
 
 # Go's tests keep this file equal to what the audit records.

@@ -10,7 +10,11 @@ from quorumquake.checkers.progress.checker import ProgressChecker
 from quorumquake.cluster.tikv.settings.timers import timers_of
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INVOKE, Op
-from quorumquake.harness.core.probes import (
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.records.stalls.bound import Timers
+from quorumquake.harness.records.stalls.probes import (
     PROBES,
     Attempt,
     Begin,
@@ -21,10 +25,6 @@ from quorumquake.harness.core.probes import (
     ReplicaState,
     Sweep,
 )
-from quorumquake.harness.core.stall_bound import Timers
-from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.columns import PlainEncoder
-from quorumquake.harness.history.history import History
 
 STORES = ("kv1", "kv2", "kv3")
 MEMBERS = ("pd1", "pd2", "pd3")

@@ -6,11 +6,11 @@ from quorumquake.checkers.progress.storm import StormChecker
 from quorumquake.cluster.api.stalls import Answer
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
-from quorumquake.harness.core.probes import ReplicaRecords
-from quorumquake.harness.core.storm_record import STORM_RECORD
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.stalls.probes import ReplicaRecords
+from quorumquake.harness.records.storm.entries import STORM_RECORD
 from tests.support.storm_model import MissedMergeSticks, Regions
 
 SETTLED = {"regions": 2, "unsettled": []}

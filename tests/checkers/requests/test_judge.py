@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.requests.judge import CHANGE, broken_promise, violations_in
 from quorumquake.cluster.request_model.store import ModelPanic, ModelStore
-from quorumquake.harness.core.request_steps import FLAGS_OF_CALL, KEYS, OF_NOBODY
-from quorumquake.harness.core.steps import Program, Step, Trace
+from quorumquake.harness.records.fuzz.request_steps import FLAGS_OF_CALL, KEYS, OF_NOBODY
+from quorumquake.harness.records.fuzz.steps import Program, Step, Trace
 from tests.support import properties
 from tests.support.request_bugs import BUGS
 from tests.support.request_programs import drawn, outcomes_on, program_of

@@ -9,13 +9,13 @@ from quorumquake.checkers.rules import checker
 from quorumquake.checkers.rules.catalogue import OF_RAFT, OF_REGIONS, RULES
 from quorumquake.checkers.rules.checker import check_rules
 from quorumquake.harness.core.broken_rule import FORGOTTEN_LOCK
-from quorumquake.harness.core.rules import RuleCount
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.store_message import Batch, Write
 from quorumquake.harness.history.trace_file import Block, append_block
+from quorumquake.harness.records.rules import RuleCount
 from tests.support import rule_cases
 from tests.support.request_traces import write_trace
 from tests.support.rule_cases import BREAKING, NEAR, record_of

@@ -15,12 +15,12 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.damaged_files import FILES, line_on_damage
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.records.results import Results
 
 TIME = "[2026/08/22 10:00:02.000 +00:00]"
 ROUTINE = f'{TIME} [INFO] [db.rs:1] ["verifying the checksum of a file"]'

@@ -7,8 +7,8 @@ import pytest
 
 from quorumquake.checkers.run.coverage import Coverage, Shown
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.faults import ERROR_IN_FORCE, InjectedFault
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of
 from quorumquake.nemesis.registry import NEMESES

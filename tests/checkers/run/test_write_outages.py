@@ -18,12 +18,12 @@ from quorumquake.harness.campaigns.gate_limits import GateLimit, limited
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.statistics import measure_writes
 from quorumquake.workloads.parts.registry import make_workload, workload_options
 from tests.checkers.drill.saboteur import sabotage

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import anomaly_names
-from quorumquake.harness.core.shipped import shipped_findings
+from quorumquake.harness.records.shipped import shipped_findings
 
 FINDING = shipped_findings()["late-lock-panic"]
 RELEASES = ("v7.5.8", "v8.5.6")

@@ -5,14 +5,14 @@ import pytest
 from quorumquake.checkers.backups.log import ANNOUNCED, MISSING
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import recognise_anomaly
-from quorumquake.harness.core.backups import BACKUPS
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.feed import Began, Tick
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.backups import BACKUPS
+from quorumquake.harness.records.feed import Began, Tick
 
 pytestmark = pytest.mark.usefixtures("nonsense")
 

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from quorumquake.checkers.shipped.programs import PROVABLE, recognise_program
 from quorumquake.checkers.store.programs import CRASH, Violation, judge
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.shipped import shipped_findings
-from quorumquake.harness.core.steps import Exchange, Program, Step, Trace
+from quorumquake.harness.records.fuzz.steps import Exchange, Program, Step, Trace
+from quorumquake.harness.records.shipped import shipped_findings
 
 pytestmark = pytest.mark.usefixtures("nonsense")
 

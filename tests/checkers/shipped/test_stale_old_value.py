@@ -11,13 +11,13 @@ from quorumquake.checkers.shipped.programs import recognise_program
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import recognise_anomaly
 from quorumquake.checkers.store.programs import judge
-from quorumquake.harness.core import feed
 from quorumquake.harness.core.op import INVOKE, Op
-from quorumquake.harness.core.steps import Program, Trace
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.traced_request import StoreAnswer, TracedRequest
+from quorumquake.harness.records import feed
+from quorumquake.harness.records.fuzz.steps import Program, Trace
 from tests.support.request_traces import write_trace
 
 pytestmark = pytest.mark.usefixtures("nonsense")

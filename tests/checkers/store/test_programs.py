@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.store.programs import judge
-from quorumquake.harness.core.steps import CLOSING, READS, Program, StepOutcome, Trace
+from quorumquake.harness.records.fuzz.steps import CLOSING, READS, Program, StepOutcome, Trace
 from tests.support.programs import step_of
 
 

@@ -6,8 +6,8 @@ from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.table.checker import MOST_IN_DOUBT, TableChecker
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
-from quorumquake.harness.core.table_keys import TABLE_PREFIX, row_key
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.table.keys import TABLE_PREFIX, row_key
 
 BEFORE, AFTER = ([0, 10, 0], [1, 10, 0]), ([0, 7, 1], [1, 13, 1])
 TORN = (AFTER[0], BEFORE[1])

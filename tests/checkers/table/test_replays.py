@@ -12,8 +12,8 @@ from quorumquake.checkers.table.checker import TableChecker
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import OK, Op
-from quorumquake.harness.core.selects import KIND_WORDS, Part, Query
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.table.selects import KIND_WORDS, Part, Query
 from quorumquake.harness.system.go_program import GO_SOURCES
 from quorumquake.workloads.parts.table_client import RowCodec
 

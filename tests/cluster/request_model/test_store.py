@@ -3,7 +3,7 @@
 import pytest
 
 from quorumquake.cluster.request_model.store import ModelPanic, ModelStore
-from quorumquake.harness.core.requests import HIGHEST, Ask, after_pause
+from quorumquake.harness.records.fuzz.requests import HIGHEST, Ask, after_pause
 
 FAIR = {"wake_up_mode": "WakeUpModeForceLock"}
 

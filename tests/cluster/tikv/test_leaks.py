@@ -15,7 +15,7 @@ from quorumquake.cluster.linux.process_usage import usage_of
 from quorumquake.cluster.tikv import leaks as holdings
 from quorumquake.cluster.tikv.pd.api import PdRegion, Preloaded, StoreInfo
 from quorumquake.cluster.tikv.settings.leaks import leak_timers_of
-from quorumquake.harness.core.leaks import HOLDINGS
+from quorumquake.harness.records.leaks import HOLDINGS
 
 IDLE = (Path(__file__).parent / "status/metrics/idle.txt").read_text()
 REPLICAS = 'tikv_raftstore_region_count{type="region"}'

@@ -13,7 +13,7 @@ from quorumquake.cluster.tikv.clients.client_go.stalls import probe_process
 from quorumquake.cluster.tikv.stalls import ProbedCluster, TikvProbes
 from quorumquake.cluster.tikv.status.replica_state import read_replica_state
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.probes import ReplicaState
+from quorumquake.harness.records.stalls.probes import ReplicaState
 
 PROGRAM = """
 import json, sys

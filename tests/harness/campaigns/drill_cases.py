@@ -4,10 +4,10 @@ from pathlib import Path
 
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.result import planned_result, with_repeats
-from quorumquake.harness.core.drill_table import Down, Row, Seconds, Service, Table, Transfers
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.outcomes.drill import Repeat
 from quorumquake.harness.outcomes.trial import verdict_of
+from quorumquake.harness.records.drill.table import Down, Row, Seconds, Service, Table, Transfers
 from quorumquake.harness.run.plan import make_spec
 
 SKIPPED = Row("disk-full", "skipped", "it needs disks")

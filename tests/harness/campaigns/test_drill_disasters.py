@@ -14,9 +14,9 @@ from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.config.toml_file import parse_toml
-from quorumquake.harness.core.disasters import DISASTERS
-from quorumquake.harness.core.drill_table import Transfers
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.records.drill.disasters import DISASTERS
+from quorumquake.harness.records.drill.table import Transfers
 from quorumquake.harness.run.clusters import needs_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import scenario_of, write_scenario

@@ -10,12 +10,12 @@ from quorumquake.harness.campaigns.drill.folder import read_drill, write_drill_r
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.plan import PlannedDrill
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
-from quorumquake.harness.core.drill_table import DRILL_CHECKER
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.drill.table import DRILL_CHECKER
+from quorumquake.harness.records.results import Results
 from tests.harness.campaigns.drill_cases import repeat, row
 
 

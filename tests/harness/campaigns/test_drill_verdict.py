@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.parts import joined
 from quorumquake.harness.campaigns.drill.plan import as_outcome
-from quorumquake.harness.core.drill_table import Down, Seconds, Service
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.losses import PERMITTED
 from quorumquake.harness.outcomes.drill import Figure
+from quorumquake.harness.records.drill.table import Down, Seconds, Service
+from quorumquake.harness.records.losses import PERMITTED
 from quorumquake.reports.ci_output import junit
 from tests.harness.campaigns.drill_cases import SKIPPED, SPOILT, drill, repeat, row
 

@@ -19,7 +19,6 @@ from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.panics import panic_signature
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
@@ -27,6 +26,7 @@ from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.crash import Crash
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.ci_output import junit
 from quorumquake.reports.fuzz import outcomes_of
 from quorumquake.reports.many_runs import runs_text

@@ -23,13 +23,13 @@ from quorumquake.harness.core.finding import UNKNOWN
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.simulated import SearchSummary
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec
 
 BANK = Recipe("bank", 1, sort="guided")

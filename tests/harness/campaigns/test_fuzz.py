@@ -22,8 +22,8 @@ from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.steps import EDGES, FAULTS, KINDS, READS
 from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
+from quorumquake.harness.records.fuzz.steps import EDGES, FAULTS, KINDS, READS
 from quorumquake.reports.ci_output import junit
 from quorumquake.reports.fuzz import fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.known import draft_entry

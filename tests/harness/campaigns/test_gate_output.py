@@ -15,8 +15,8 @@ from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.broken_rule import Breach, BrokenRule
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.rules import RuleResults
 from quorumquake.harness.outcomes.trial import Effort, RunOutcome, RunWarning
+from quorumquake.harness.records.rules import RuleResults
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.run.run import run
 from quorumquake.reports import live_runs

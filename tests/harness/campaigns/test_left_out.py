@@ -19,13 +19,13 @@ from quorumquake.harness.campaigns.rounds.sorts.programs import FUZZ
 from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
-from quorumquake.harness.core.disasters import DISASTERS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.core.shipped import shipped_findings
-from quorumquake.harness.core.steps import KINDS
 from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.harness.records.drill.disasters import DISASTERS
+from quorumquake.harness.records.fuzz.steps import KINDS
+from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.reports.console import as_json
 from quorumquake.reports.rounds import rounds_overview, rounds_text
 

@@ -15,9 +15,9 @@ from quorumquake.harness.campaigns.rounds.source import Rounds
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally
-from quorumquake.harness.core.changed_code import ChangedCode, CodeFunction, CodeLine, LineCounts
-from quorumquake.harness.core.diffs import parse_diff
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.records.changed_code import ChangedCode, CodeFunction, CodeLine, LineCounts
+from quorumquake.harness.records.diffs import parse_diff
 from quorumquake.nemesis.failpoint_faults import FailpointDelay
 from quorumquake.nemesis.registry import FAILPOINTS, NEMESES
 from quorumquake.reports.rounds import rounds_overview, rounds_text

@@ -12,8 +12,8 @@ from quorumquake.harness.check.findings import sort_of
 from quorumquake.harness.cli import commands, guarded, invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.facts import Facts
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.clusters import without_engine
 from tests.support.broken_rules import FORGOTTEN, broken, rules_with
 from tests.support.relabelled_runs import edit_json, invalid_run_on_users_cluster

@@ -14,7 +14,7 @@ from quorumquake.harness.campaigns.rounds.sorts.outage import OUTAGES
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.request_steps import BASIC, KINDS
+from quorumquake.harness.records.fuzz.request_steps import BASIC, KINDS
 from quorumquake.reports.rounds import rounds_text
 from tests.support.request_results import BROKEN, made_up_searches
 from tests.support.rounds import search_in_memory

@@ -17,9 +17,9 @@ from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.run import Finished
 from quorumquake.reports.rounds import rounds_overview, rounds_text

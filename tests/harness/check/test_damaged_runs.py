@@ -11,8 +11,8 @@ import pytest
 
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
-from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.run.stored import judge_run
 from tests.support.forked import quorumquake
 

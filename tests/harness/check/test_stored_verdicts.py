@@ -7,9 +7,9 @@ import pytest
 
 from quorumquake.harness.check.stored_run import read_results, why_kept
 from quorumquake.harness.cli import invoke
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge_run

@@ -11,8 +11,8 @@ from quorumquake.harness.campaigns.past_bugs import SCENARIOS
 from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.cli.parser import cli, invoke
 from quorumquake.harness.config.option_types import ISOLATION_LEVELS
-from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.records.drill.table import FAILURES
 from tests.support.forked import quorumquake
 
 LINES = 24

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from quorumquake.harness.core.diffs import Diff, Edit, parse_diff, read_diff
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.records.diffs import Diff, Edit, parse_diff, read_diff
 from tests.support.needs import need_program
 from tests.support.properties import examples
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorumquake.harness.core.release_bugs import Build, bug_list, known_bugs, newest_patch, only_in
-from quorumquake.harness.core.shipped import numbers_of, shipped_findings
+from quorumquake.harness.records.release_bugs import Build, bug_list, known_bugs, newest_patch, only_in
+from quorumquake.harness.records.shipped import numbers_of, shipped_findings
 
 HAS, MAY_HAVE, LACKS = True, False, None
 OF_854, OF_858, OTHER = (

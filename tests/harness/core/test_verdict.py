@@ -7,8 +7,8 @@ from itertools import permutations, product
 import pytest
 
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, worst_code
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.verdict import Anomaly, Verdict, code_of, worst
+from quorumquake.harness.records.results import Results
 
 
 @pytest.mark.parametrize(

@@ -13,16 +13,16 @@ from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.summary import code_of_search, why_blind
 from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.check.merge import Merger
-from quorumquake.harness.core import crowding
-from quorumquake.harness.core.crowding import MACHINE, Sample, watching_machine
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.crowding import Crowding
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records import crowding
+from quorumquake.harness.records.crowding import MACHINE, Sample, watching_machine
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.system.machine_load import Counters
 from tests.checkers.progress.test_stalls import HISTORY

@@ -12,7 +12,6 @@ from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import OK, Op
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.features.evidence import early_check
@@ -24,6 +23,7 @@ from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.traced_request import TracedRequest
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of

@@ -12,8 +12,8 @@ from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.stalls import SimProbes
 from quorumquake.cluster.tikv.settings.timers import timers_of
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
-from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.features.settling.feature import Settling
+from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.run.plan import make_spec
 
 RUN_S = 60

@@ -14,8 +14,6 @@ from quorumquake.harness.core.broken_rule import Breach, BrokenRule
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.rules import RuleResults
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.feature import CheckCase, Settings
@@ -25,6 +23,8 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.history.traced_request import StoreAnswer, TracedRequest
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.rules import RuleResults
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge_run

@@ -13,13 +13,13 @@ import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.leaders import LEADERS, LeaderChange, changes
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaders import LEADERS, LeaderChange, changes
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan, make_spec, plan_run
 from tests.harness.features.alone import alone, during_run

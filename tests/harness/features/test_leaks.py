@@ -21,13 +21,13 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.leaks import NO_GAUGE, USAGE, Reading
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.leaks import LeakWatch
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaks import NO_GAUGE, USAGE, Reading
 from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, write_report

@@ -16,10 +16,10 @@ from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interpreter import GuardedClient
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.mistakes import NOTED_MISTAKES, Mistake
 from quorumquake.harness.core.op import CLIENT_MISTAKES, NEMESIS
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.library import NOTED_MISTAKES, Mistake
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, judge

@@ -16,12 +16,12 @@ from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
-from quorumquake.harness.core.results import Results
-from quorumquake.harness.core.shipped import shipped_findings
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.scenario import read_scenario

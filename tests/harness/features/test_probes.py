@@ -13,10 +13,10 @@ from quorumquake.cluster.sim.stalls import SimProbes
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import SETTLE
-from quorumquake.harness.core.probes import PROBES, ReplicaState, Sweep
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.features.settling.feature import Settling
 from quorumquake.harness.features.settling.routing import Router
+from quorumquake.harness.records.stalls.probes import PROBES, ReplicaState, Sweep
 from quorumquake.harness.run.plan import make_spec
 
 ROUTE = Route(1, b"", b"", (1, 1), "kv2", {"kv1": 1, "kv2": 2, "kv3": 3}, (("kv1", "kv2", "kv3"),))

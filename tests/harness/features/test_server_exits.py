@@ -15,12 +15,12 @@ from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit, read_exits
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import check_of, judge_run, write_report

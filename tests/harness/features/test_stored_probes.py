@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from quorumquake.harness.core.results import Results
+from quorumquake.harness.records.results import Results
 from quorumquake.reports.bug_report.trackers import PD, tracker_of
 from tests.support.forked import quorumquake
 

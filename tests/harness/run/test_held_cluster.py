@@ -10,9 +10,9 @@ import pytest
 from quorumquake.cluster.api.facilities import Facilities
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Watcher
-from quorumquake.harness.core.results import Results
 from quorumquake.harness.history.kept_data import KeptData, describe_kept_data
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.results import Results
 from quorumquake.harness.run import held_cluster
 from quorumquake.harness.run.held_cluster import HeldCluster
 

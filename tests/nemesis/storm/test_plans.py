@@ -8,7 +8,7 @@ import pytest
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.storm_steps import parse_program, program_text
+from quorumquake.harness.records.storm.steps import parse_program, program_text
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 from quorumquake.nemesis.storm import draw

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from quorumquake.harness.core.leaders import LEADERS
 from quorumquake.harness.history.history import History
+from quorumquake.harness.records.leaders import LEADERS
 from tests.support.docker.shell import SMALLEST
 
 pytestmark = pytest.mark.long

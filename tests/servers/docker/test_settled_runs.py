@@ -8,7 +8,7 @@ from quorumquake.cluster.tikv import releases
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, RegionsNotReady
-from quorumquake.harness.core.probes import PROBES
+from quorumquake.harness.records.stalls.probes import PROBES
 from tests.support.docker.shell import SMALL, SMALLEST
 
 pytestmark = pytest.mark.long

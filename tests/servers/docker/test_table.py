@@ -3,8 +3,8 @@
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.table_keys import TABLE_PREFIX
 from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.records.table.keys import TABLE_PREFIX
 from tests.support.docker.shell import SMALLEST
 
 pytestmark = pytest.mark.long

@@ -14,7 +14,7 @@ from quorumquake.cluster.tikv.clients.client_go.build import compile_program, fi
 from quorumquake.harness.campaigns.fuzz import triage
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.steps import INITIAL, Trace
+from quorumquake.harness.records.fuzz.steps import INITIAL, Trace
 from quorumquake.harness.system.go_program import GO_SOURCES
 from tests.support.forked import quorumquake
 from tests.support.programs import program_of

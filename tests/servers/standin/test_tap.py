@@ -14,8 +14,8 @@ from quorumquake.cluster.tikv.clients.driver.process import DriverProcess
 from quorumquake.cluster.tikv.clients.tap.questions import WrongResult
 from quorumquake.cluster.tikv.clients.tap.store import WatchedStores
 from quorumquake.cluster.tikv.pd.url import parse_pd_url
-from quorumquake.harness.core.mistakes import NOTED_MISTAKES
 from quorumquake.harness.core.op import CLIENT_SAID
+from quorumquake.harness.records.library import NOTED_MISTAKES
 from quorumquake.harness.system.aio import run_in_real_time
 
 

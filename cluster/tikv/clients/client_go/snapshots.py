@@ -14,7 +14,7 @@ from quorumquake.cluster.api import ReadFrom
 from quorumquake.cluster.tikv.clients.client_go.protocol import GoReply
 from quorumquake.cluster.tikv.clients.driver.store import DriverStore
 from quorumquake.cluster.tikv.clients.driver.transactions import DriverSnapshot
-from quorumquake.harness.core.selects import Part, Query
+from quorumquake.harness.records.table.selects import Part, Query
 
 
 class SafeReplica(NamedTuple):

@@ -10,7 +10,7 @@ import msgspec
 
 from quorumquake.cluster.api.stalls import MetLock, Outcome
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls, numbered_calls
-from quorumquake.harness.core.probes import LockState, ReplicaRecords
+from quorumquake.harness.records.stalls.probes import LockState, ReplicaRecords
 
 
 class RegionView(msgspec.Struct, frozen=True):

@@ -19,7 +19,7 @@ from quorumquake.cluster.tikv.clients.client_go.snapshots import GoReplicaSnapsh
 from quorumquake.cluster.tikv.clients.driver.process import DriverEnded
 from quorumquake.cluster.tikv.clients.driver.protocol import BEGIN, CALL_TIMEOUT_S, CLOSE, ROLLBACK_TIMEOUT_S, Request
 from quorumquake.cluster.tikv.clients.driver.store import DriverRawStore, DriverStore, DriverStores
-from quorumquake.harness.core.settling import SweptLock
+from quorumquake.harness.records.stalls.settling import SweptLock
 
 RESOLVE_TIMEOUT_S: Final = 30.0  # a lock lives for up to 20 s, and an election can take as long
 

@@ -10,7 +10,7 @@ import msgspec
 
 from quorumquake.cluster.api import CommitMode, ReadSource, errors
 from quorumquake.cluster.tikv.clients.tap.facts import Accusation
-from quorumquake.harness.core.mistakes import (
+from quorumquake.harness.records.library import (
     BREACHES_OF_READS,
     NOTED_MISTAKES,
     PROTOCOL_BREACH,

@@ -21,8 +21,8 @@ from quorumquake.cluster.tikv.clients.tap.audit import Answers, quoted
 from quorumquake.cluster.tikv.clients.tap.facts import Accusation, key_fact
 from quorumquake.cluster.tikv.clients.tap.questions import Tap, TapReport, note_mistake, reject_result
 from quorumquake.cluster.tikv.clients.tap.transactions import WatchedReads, WatchedTxn
-from quorumquake.harness.core.mistakes import DRIVER_FAILURE, NOTED_MISTAKES, WRONG_WRITE, Mistake
 from quorumquake.harness.core.op import ATTEMPTS
+from quorumquake.harness.records.library import DRIVER_FAILURE, NOTED_MISTAKES, WRONG_WRITE, Mistake
 
 
 class WatchedStores(DriverStores):

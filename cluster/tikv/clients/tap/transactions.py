@@ -15,8 +15,8 @@ from quorumquake.cluster.tikv.clients.driver.store import DriverFailed
 from quorumquake.cluster.tikv.clients.tap.audit import Answers, Value, find_wrong_writes, quoted
 from quorumquake.cluster.tikv.clients.tap.facts import MOST_OF_KIND, Accusation
 from quorumquake.cluster.tikv.clients.tap.questions import Tap, TapReport, note_mistake, reject_result
-from quorumquake.harness.core.mistakes import ENOUGH_TRIES, UNRESOLVED_LOCK, WRONG_WRITE, Mistake, harm_of
 from quorumquake.harness.core.op import CLIENT_SAID
+from quorumquake.harness.records.library import ENOUGH_TRIES, UNRESOLVED_LOCK, WRONG_WRITE, Mistake, harm_of
 
 T = TypeVar("T")
 

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from quorumquake.harness.campaigns.fuzz.requests.draw import draw_batch
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.steps import Program
+from quorumquake.harness.records.fuzz.steps import Program
 from quorumquake.harness.system.children import Child
 
 _EVENTS_IN: Final = 25  # one of so many programs

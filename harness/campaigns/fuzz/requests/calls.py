@@ -7,9 +7,9 @@ from collections.abc import Collection, Sequence
 from quorumquake.checkers.shipped.feed_panics import FEED_PANICS
 from quorumquake.cluster.tikv.releases import FIELDS_SINCE, REQUESTS_SINCE, SCANS_MEMORY_LOCKS_SINCE, has_call, is_older
 from quorumquake.harness.campaigns.fuzz.calls import too_new
-from quorumquake.harness.core.request_steps import FLASHBACK_IN_MEMORY
-from quorumquake.harness.core.requests import UNKNOWN_FIELD
-from quorumquake.harness.core.shipped import shipped_findings
+from quorumquake.harness.records.fuzz.request_steps import FLASHBACK_IN_MEMORY
+from quorumquake.harness.records.fuzz.requests import UNKNOWN_FIELD
+from quorumquake.harness.records.shipped import shipped_findings
 
 
 def left_out(versions: Sequence[str], vouched: Collection[str], *, replicas: int, has_ttl: bool) -> dict[str, str]:

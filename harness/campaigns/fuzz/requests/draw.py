@@ -15,7 +15,8 @@ from quorumquake.harness.campaigns.fuzz.requests.clients.resolver import late_fl
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Stop
 from quorumquake.harness.campaigns.fuzz.requests.situations import Candidate, rarest
 from quorumquake.harness.campaigns.fuzz.requests.sketch import Script, Sketch
-from quorumquake.harness.core.request_steps import (
+from quorumquake.harness.core.rng import Stream, Streams
+from quorumquake.harness.records.fuzz.request_steps import (
     BASIC,
     COMPUTED,
     FLASHBACK_IN_MEMORY,
@@ -25,8 +26,7 @@ from quorumquake.harness.core.request_steps import (
     RAW,
     SETTINGS,
 )
-from quorumquake.harness.core.rng import Stream, Streams
-from quorumquake.harness.core.steps import Program, Step
+from quorumquake.harness.records.fuzz.steps import Program, Step
 
 _HISTORIES: Final = "many-versions"  # stands for the steps ``versions`` that do more than give a key its first value
 _ANY_WAIT: Final = "any-wait"  # stands for the steps ``wait`` that follow no rollback without a record of its own

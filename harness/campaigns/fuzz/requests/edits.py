@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from quorumquake.harness.core.request_steps import COUNTED, flags_of
-from quorumquake.harness.core.steps import Program, Step
+from quorumquake.harness.records.fuzz.request_steps import COUNTED, flags_of
+from quorumquake.harness.records.fuzz.steps import Program, Step
 
 
 def plainer_request(step: Step) -> Iterator[Step]:

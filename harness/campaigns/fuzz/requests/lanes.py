@@ -17,9 +17,9 @@ from quorumquake.harness.campaigns.fuzz.requests.clients.world import World
 from quorumquake.harness.campaigns.fuzz.requests.play import cut_off, play, settings_of
 from quorumquake.harness.campaigns.fuzz.requests.turns import Turns, Visit
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.request_steps import ALONE
-from quorumquake.harness.core.requests import UNANSWERED, Ask, Message
-from quorumquake.harness.core.steps import Program, StepOutcome, Trace
+from quorumquake.harness.records.fuzz.request_steps import ALONE
+from quorumquake.harness.records.fuzz.requests import UNANSWERED, Ask, Message
+from quorumquake.harness.records.fuzz.steps import Program, StepOutcome, Trace
 
 _FAILURES_IN_A_ROW: Final = 8  # if a region is away, each takes up to half a minute, and one follows the other
 _IN_A_REGION: Final = 200  # programs; some requests scan their whole region, and would get ever slower

@@ -16,9 +16,9 @@ from quorumquake.harness.campaigns.fuzz.requests.clients import (
     upkeep,
 )
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Client, Play, Skip, Stop, T, World, require
-from quorumquake.harness.core.request_steps import KEYS, RAW, flags_of
-from quorumquake.harness.core.requests import MILLISECOND_TS, Ask, Message, Sent
-from quorumquake.harness.core.steps import Program, Step, StepOutcome
+from quorumquake.harness.records.fuzz.request_steps import KEYS, RAW, flags_of
+from quorumquake.harness.records.fuzz.requests import MILLISECOND_TS, Ask, Message, Sent
+from quorumquake.harness.records.fuzz.steps import Program, Step, StepOutcome
 
 
 def _tick(world: World, step: Step) -> Play[None]:

@@ -6,8 +6,8 @@ from typing import Final
 
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Client, Inquiry
 from quorumquake.harness.campaigns.fuzz.requests.sketch import Script, Sketch
-from quorumquake.harness.core.request_steps import COMPUTED, INDEX, INDEXED, ROWS
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import COMPUTED, INDEX, INDEXED, ROWS
+from quorumquake.harness.records.fuzz.steps import Step
 
 _TRIES: Final = 3
 _FURTHER_KEYS: Final = (13, 13, 13, 260)  # TiKV treats more than 12 mutations apart, and works in batches of 256 keys

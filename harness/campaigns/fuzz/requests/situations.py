@@ -14,9 +14,9 @@ import msgspec
 
 from quorumquake.checkers.requests.history import start_of
 from quorumquake.cluster.request_model.records import CHANGES, Row
-from quorumquake.harness.core.request_steps import KEYS
-from quorumquake.harness.core.requests import END, HIGHEST, Ask, Message
-from quorumquake.harness.core.steps import Program
+from quorumquake.harness.records.fuzz.request_steps import KEYS
+from quorumquake.harness.records.fuzz.requests import END, HIGHEST, Ask, Message
+from quorumquake.harness.records.fuzz.steps import Program
 
 _OVERHEAD: Final = 400  # what a program costs besides its requests; it keeps the shortest ones from always winning
 _READ_COST: Final = 10  # in a store's CPU time, if each key of a request costs 1

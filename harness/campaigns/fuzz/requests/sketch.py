@@ -8,10 +8,10 @@ from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Inquiry, World
 from quorumquake.harness.campaigns.fuzz.requests.play import answered_by, open_world, take
 from quorumquake.harness.campaigns.fuzz.requests.situations import cost_of, keys_met, marks_commit, situations_of
-from quorumquake.harness.core.request_steps import FAULTS, MOMENTS, ROWS
-from quorumquake.harness.core.requests import Ask, Message
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import FAULTS, MOMENTS, ROWS
+from quorumquake.harness.records.fuzz.requests import Ask, Message
+from quorumquake.harness.records.fuzz.steps import Step
 
 # The steps of one client. It looks at the client's state before it yields the next one; None lets the others go on.
 Script = Iterator[Step | None]

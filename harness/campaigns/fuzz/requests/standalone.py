@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorumquake.checkers.requests.judge import OTHER_BUILD
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import standalone_source
-from quorumquake.harness.core.steps import Trace
+from quorumquake.harness.records.fuzz.steps import Trace
 
 
 def source_of(trace: Trace, violation: Violation, about: str, keyspace: str) -> str:

@@ -14,9 +14,9 @@ from typing import Final
 
 from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import Abandoned
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import World
-from quorumquake.harness.core.request_steps import ALONE, COMPUTED, flags_of
-from quorumquake.harness.core.requests import MILLISECOND_TS, Ask, Message, after_pause
-from quorumquake.harness.core.steps import Program, Step
+from quorumquake.harness.records.fuzz.request_steps import ALONE, COMPUTED, flags_of
+from quorumquake.harness.records.fuzz.requests import MILLISECOND_TS, Ask, Message, after_pause
+from quorumquake.harness.records.fuzz.steps import Program, Step
 
 _SENDING: Final = 5  # stretches at a time; with more, each would be so slow that PD's time reaches it
 _LEAD_MS: Final = 25  # for each step, by which a program begins further ahead of PD

@@ -15,9 +15,9 @@ from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
-from quorumquake.harness.core.disasters import DISASTERS, LINKS, ORDERS, SYNC, Disaster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.records.drill.disasters import DISASTERS, LINKS, ORDERS, SYNC, Disaster
 from quorumquake.harness.run.plan import Plan, spec_of
 from quorumquake.workloads.payments import Payments
 

@@ -7,7 +7,7 @@ from quorumquake.harness.campaigns.rounds.deep_run import DeepRun
 from quorumquake.harness.campaigns.rounds.sort import Turn
 from quorumquake.harness.campaigns.rounds.sorts.guided import draw_guided
 from quorumquake.harness.campaigns.rounds.tally import Recipe
-from quorumquake.harness.core.selects import TABLE
+from quorumquake.harness.records.table.selects import TABLE
 
 
 class Tables(DeepRun):

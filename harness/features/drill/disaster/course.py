@@ -16,9 +16,6 @@ from quorumquake.cluster.tikv.settings.timers import positive_number
 from quorumquake.cluster.tikv.settings.values import duration_ms
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster
-from quorumquake.harness.core.disaster_record import Recovered, Struck
-from quorumquake.harness.core.disasters import DISASTER, DISASTERS, SYNC
-from quorumquake.harness.core.drill_record import Ended, Entry, Started
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import listed
@@ -34,6 +31,9 @@ from quorumquake.harness.features.drill.disaster.runbook import Abandoned, Runbo
 from quorumquake.harness.features.drill.disaster.states import StateWatch
 from quorumquake.harness.features.drill.recovery import Recovery
 from quorumquake.harness.features.drill.watch import Watch
+from quorumquake.harness.records.drill.disaster_entries import Recovered, Struck
+from quorumquake.harness.records.drill.disasters import DISASTER, DISASTERS, SYNC
+from quorumquake.harness.records.drill.entries import Ended, Entry, Started
 from quorumquake.harness.system.aio import until
 from quorumquake.nemesis.effects.base import merge_evidence
 from quorumquake.nemesis.situation import NotApplicable

@@ -19,13 +19,13 @@ from quorumquake.cluster.tikv.pd.two_sites import members_among, rules_of_surviv
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster
 from quorumquake.harness.config.deployment import Sites
-from quorumquake.harness.core.disaster_record import Recovered
-from quorumquake.harness.core.disasters import STRICT_STATES
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.feature import Run
 from quorumquake.harness.features.drill.disaster.runbook import BrokenPromise, Runbook, call
+from quorumquake.harness.records.drill.disaster_entries import Recovered
+from quorumquake.harness.records.drill.disasters import STRICT_STATES
 from quorumquake.harness.system.aio import retry
 from quorumquake.harness.workers.own_client import own_backups
 from quorumquake.workloads.parts.registry import prefix_of

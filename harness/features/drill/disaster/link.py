@@ -7,13 +7,13 @@ from functools import partial
 from typing import Final, Literal
 
 from quorumquake.cluster.api import Cut, Evidence, Faults
-from quorumquake.harness.core.disaster_record import Apart
-from quorumquake.harness.core.disasters import DISASTER, SITE_LINK
-from quorumquake.harness.core.drill_record import Entry
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.feature import NemesisOps
 from quorumquake.harness.features.drill.orders import Orders
+from quorumquake.harness.records.drill.disaster_entries import Apart
+from quorumquake.harness.records.drill.disasters import DISASTER, SITE_LINK
+from quorumquake.harness.records.drill.entries import Entry
 from quorumquake.nemesis.client import Performed, carry_out
 from quorumquake.nemesis.situation import NotApplicable
 

@@ -8,11 +8,11 @@ from typing import Any, Final
 from quorumquake.cluster.api.backups import FLUSH_MS
 from quorumquake.harness.config.command_options import OF_DISASTERS
 from quorumquake.harness.config.options import RUN, RunOptions, RunSpec
-from quorumquake.harness.core.disasters import DISASTERS, Disaster, PreludeStep, disaster_among
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.text import count, escaped, listed
 from quorumquake.harness.feature import ServerNeeds
 from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.records.drill.disasters import DISASTERS, Disaster, PreludeStep, disaster_among
 from quorumquake.workloads.payments import Payments
 
 LINK_DOWN_S: Final = 6.0

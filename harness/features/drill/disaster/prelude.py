@@ -10,12 +10,12 @@ from typing import Final, cast
 
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.pd.api import PdError, PdRegion
-from quorumquake.harness.core.disasters import LINKS, PreludeStep
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.drill.disaster.link import Link, LinkState
 from quorumquake.harness.features.drill.disaster.states import StateWatch
+from quorumquake.harness.records.drill.disasters import LINKS, PreludeStep
 
 STATE_S: Final = 180.0  # for a state, unless the step has a time; PD's own timers need up to two minutes
 _REST_S: Final = 30.0  # a region hibernates after 20 idle ticks

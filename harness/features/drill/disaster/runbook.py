@@ -9,11 +9,11 @@ from typing import Any
 from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply
 from quorumquake.cluster.tikv.clients.client_go.numbered_calls import NumberedCalls
 from quorumquake.cluster.tikv.pd.api import PdError
-from quorumquake.harness.core.disaster_record import Done
-from quorumquake.harness.core.drill_record import Entry
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.text import lower_first, printable
 from quorumquake.harness.core.time import Clock
+from quorumquake.harness.records.drill.disaster_entries import Done
+from quorumquake.harness.records.drill.entries import Entry
 
 
 class BrokenPromise(Exception):

@@ -9,9 +9,9 @@ from typing import Final, NoReturn
 
 from quorumquake.cluster.tikv.pd.api import PdError
 from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
-from quorumquake.harness.core.disaster_record import State
-from quorumquake.harness.core.drill_record import Entry
 from quorumquake.harness.core.time import Clock
+from quorumquake.harness.records.drill.disaster_entries import State
+from quorumquake.harness.records.drill.entries import Entry
 from quorumquake.harness.system.aio import until_true
 
 _PAUSE_S: Final = 0.2

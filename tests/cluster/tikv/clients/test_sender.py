@@ -9,7 +9,7 @@ import pytest
 
 from quorumquake.cluster.tikv.clients.client_go.fuzz import sender
 from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import Abandoned, Sender, standalone_source
-from quorumquake.harness.core.requests import HIGHEST, Ask, Sent
+from quorumquake.harness.records.fuzz.requests import HIGHEST, Ask, Sent
 from quorumquake.harness.system.go_program import GO_SOURCES
 from tests.support.needs import GO_ENVIRONMENT, need_go
 

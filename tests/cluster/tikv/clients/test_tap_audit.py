@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from quorumquake.checkers.library.review import judge_again
 from quorumquake.cluster.tikv.clients.tap.audit import Answers, find_wrong_writes
 from quorumquake.cluster.tikv.clients.tap.questions import ScannedRange, TapReport
-from quorumquake.harness.core.mistakes import Mistake
+from quorumquake.harness.records.library import Mistake
 from tests.support.properties import examples
 
 KEYS = st.sampled_from([b"a", b"b", b"c", b"d", b"e", b"f"])

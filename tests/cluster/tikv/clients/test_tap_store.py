@@ -12,7 +12,7 @@ from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, RequestFault
 from quorumquake.cluster.tikv.clients.driver.process import Failure
 from quorumquake.cluster.tikv.clients.tap.questions import Tap, TapReport, WrongResult
 from quorumquake.cluster.tikv.clients.tap.store import WatchedRawStore, _as_mistake
-from quorumquake.harness.core.mistakes import NOTED_MISTAKES
+from quorumquake.harness.records.library import NOTED_MISTAKES
 from quorumquake.harness.system.aio import run_in_real_time
 from tests.checkers.library.test_review import LOCK
 

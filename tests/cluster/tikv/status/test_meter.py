@@ -17,7 +17,7 @@ from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.status import meter as module
 from quorumquake.cluster.tikv.status.metrics_page import MetricsPage
-from quorumquake.harness.core.reach import ROWS
+from quorumquake.harness.records.reach import ROWS
 
 DEEP, DEFAULT = ((Path(__file__).parent / "metrics" / f"{name}.txt").read_text() for name in ("deep", "default"))
 

@@ -18,13 +18,13 @@ from quorumquake.harness.campaigns.rounds.one_round import run_round
 from quorumquake.harness.campaigns.rounds.order import RoundOrder
 from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.cli import guarded, invoke
-from quorumquake.harness.core.crowding import Sample
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.requests import UNANSWERED
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.lockstep import merge_searches
+from quorumquake.harness.records.crowding import Sample
+from quorumquake.harness.records.fuzz.requests import UNANSWERED
 from tests.support.request_programs import drawn, program_of
 
 BEGIN = {"who": 1, "call": "begin"}

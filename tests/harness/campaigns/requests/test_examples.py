@@ -11,7 +11,7 @@ from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.harness.campaigns.fuzz.program_file import read_program
 from quorumquake.harness.campaigns.fuzz.requests.calls import lacking_fields, left_out
 from quorumquake.harness.campaigns.fuzz.requests.play import answered_by, play
-from quorumquake.harness.core.steps import Program, Step
+from quorumquake.harness.records.fuzz.steps import Program, Step
 from tests.support.request_bugs import FeedSkipsOverlappedRollback, OptimisticPrimaryIsNotProtected
 from tests.support.request_programs import outcomes_on, program_of, sent_by
 

@@ -14,7 +14,7 @@ from quorumquake.harness.campaigns.fuzz.requests import lanes as request_lanes
 from quorumquake.harness.campaigns.fuzz.requests import turns as request_turns
 from quorumquake.harness.campaigns.fuzz.requests.lanes import RequestLanes
 from quorumquake.harness.campaigns.fuzz.requests.play import settings_of, store_settings
-from quorumquake.harness.core.requests import MILLISECOND_TS, after_pause
+from quorumquake.harness.records.fuzz.requests import MILLISECOND_TS, after_pause
 from tests.support.request_programs import drawn, program_of, trace_on
 
 PUT = "1 begin; 1 write a; 1 prewrite; 1 commit"

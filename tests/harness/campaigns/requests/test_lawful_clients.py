@@ -9,8 +9,8 @@ from collections import defaultdict
 import pytest
 
 from quorumquake.cluster.request_model.store import ModelStore
-from quorumquake.harness.core.request_steps import INDEX, INDEXED
-from quorumquake.harness.core.requests import MILLISECOND_TS, Ask
+from quorumquake.harness.records.fuzz.request_steps import INDEX, INDEXED
+from quorumquake.harness.records.fuzz.requests import MILLISECOND_TS, Ask
 from tests.support import properties
 from tests.support.request_programs import drawn, program_of, sent_by
 

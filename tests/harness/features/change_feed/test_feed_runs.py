@@ -6,10 +6,10 @@ from quorumquake.cluster.sim.client_feed import SimChangeFeed
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.feed import FEED
 from quorumquake.harness.features.change_feed import follower
 from quorumquake.harness.features.change_feed.connection import now_s
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.feed import FEED
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run

@@ -10,8 +10,8 @@ from quorumquake.cluster.api.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.sim.client import SimTxn
 from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.commit_record.store import MOST_KEYS, RecordedStore, Recording
-from quorumquake.harness.core.feed import ABSENT, END, Attempt, Outcome, Read, SafePoint, brief
 from quorumquake.harness.core.record import Writer
+from quorumquake.harness.records.feed import ABSENT, END, Attempt, Outcome, Read, SafePoint, brief
 from tests.harness.features.change_feed.bed import PREFIX, on_cluster, write
 
 VALUE = brief(b"1")

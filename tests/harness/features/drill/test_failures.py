@@ -7,12 +7,12 @@ import pytest
 from quorumquake.cluster.linux import loop_disk
 from quorumquake.cluster.tikv_in_docker import abilities
 from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
-from quorumquake.harness.core.disasters import DISASTERS
-from quorumquake.harness.core.drill_table import FAILURES
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.stall_bound import Timers
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.drill.failures import TABLE, duration_ns
+from quorumquake.harness.records.drill.disasters import DISASTERS
+from quorumquake.harness.records.drill.table import FAILURES
+from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 

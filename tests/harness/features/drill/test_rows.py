@@ -17,14 +17,14 @@ from quorumquake.cluster.sim.drill import SimLookout
 from quorumquake.cluster.sim.faults import SimFaults
 from quorumquake.harness.config.cluster_choice import ClusterChoice
 from quorumquake.harness.config.options import RunOptions
-from quorumquake.harness.core.drill_record import DRILL, Baseline, Ended, Event, Regions, Skipped, Started
-from quorumquake.harness.core.drill_table import DRILL_CHECKER
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.drill import recovery
 from quorumquake.harness.features.drill.service import Payment, ServiceLevel
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.drill.entries import DRILL, Baseline, Ended, Event, Regions, Skipped, Started
+from quorumquake.harness.records.drill.table import DRILL_CHECKER
 from quorumquake.harness.run.live import record_run, simulate_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge

@@ -14,7 +14,7 @@ from quorumquake.cluster.tikv.clients.client_go.build import client_version
 from quorumquake.cluster.tikv.clients.client_go.fuzz.lanes import Lanes
 from quorumquake.cluster.tikv.clients.client_go.fuzz.package_source import package_source
 from quorumquake.cluster.tikv.clients.client_go.line_process import Exited, LineProcess, start_process
-from quorumquake.harness.core.steps import Program, StepOutcome, Trace
+from quorumquake.harness.records.fuzz.steps import Program, StepOutcome, Trace
 from quorumquake.harness.system.aio import all_of
 
 PROGRAM_S: Final = 60.0  # client-go retries for 20 to 40 s

@@ -12,7 +12,7 @@ from typing import Final
 from quorumquake.cluster.connections.tunnels import go_environment
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.harness.core.known import without_numbers
-from quorumquake.harness.core.steps import Program, StepOutcome, Trace
+from quorumquake.harness.records.fuzz.steps import Program, StepOutcome, Trace
 from quorumquake.harness.system.aio import all_of
 
 _FAILURES_IN_A_ROW: Final = 2  # tolerated for each lane

@@ -14,7 +14,7 @@ import msgspec
 
 from quorumquake.cluster.tikv.clients.client_go.fuzz.package_source import package_source
 from quorumquake.cluster.tikv.clients.client_go.line_process import Exited, LineProcess, NoReply, start_process
-from quorumquake.harness.core.requests import FIRST, Ask, Message, Sent
+from quorumquake.harness.records.fuzz.requests import FIRST, Ask, Message, Sent
 from quorumquake.harness.system.go_program import required_version
 
 ANSWER_S: Final = 60.0  # the Go process waits for up to 30 s for a region

@@ -6,9 +6,9 @@ from typing import Final
 
 from quorumquake.harness.campaigns.fuzz.requests.clients.locks import FAIR, SHARED, release
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Client, Commit, Play, World, locks_in, require
-from quorumquake.harness.core.request_steps import INDEX, INDEXED, flags_of, further_keys
-from quorumquake.harness.core.requests import CHECK, LONG, LONGEST_TTL_MS, MILLISECOND_TS, Ask, Message
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import INDEX, INDEXED, flags_of, further_keys
+from quorumquake.harness.records.fuzz.requests import CHECK, LONG, LONGEST_TTL_MS, MILLISECOND_TS, Ask, Message
+from quorumquake.harness.records.fuzz.steps import Step
 
 _OPS: Final = {"delete": "Del", "insert": "Insert", "check": CHECK, "lock-only": "Lock"}
 _MOST_ASYNC_KEYS: Final = 256

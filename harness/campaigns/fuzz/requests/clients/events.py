@@ -6,9 +6,9 @@ from quorumquake.harness.campaigns.fuzz.requests.clients.locks import await_lock
 from quorumquake.harness.campaigns.fuzz.requests.clients.reads import NO_LIMIT
 from quorumquake.harness.campaigns.fuzz.requests.clients.upkeep import has_shared_locks, read_records, resolve_up_to
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Client, Play, Stop, World, require, single_locks
-from quorumquake.harness.core.request_steps import INDEX, KEYS, ROWS, flags_of
-from quorumquake.harness.core.requests import FIRST, Message, after_pause
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import INDEX, KEYS, ROWS, flags_of
+from quorumquake.harness.records.fuzz.requests import FIRST, Message, after_pause
+from quorumquake.harness.records.fuzz.steps import Step
 
 
 def subscribe(world: World, step: Step) -> Play[None]:

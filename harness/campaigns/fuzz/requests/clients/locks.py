@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Client, Play, World, locks_in, require
-from quorumquake.harness.core.request_steps import INDEX, flags_of, further_keys
-from quorumquake.harness.core.requests import HIGHEST, Ask, Message
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import INDEX, flags_of, further_keys
+from quorumquake.harness.records.fuzz.requests import HIGHEST, Ask, Message
+from quorumquake.harness.records.fuzz.steps import Step
 
 FAIR: Final = "fair-lock"
 SHARED: Final = "shared-lock"

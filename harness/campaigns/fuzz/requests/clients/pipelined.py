@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from quorumquake.harness.campaigns.fuzz.requests.clients.commits import is_accepted, retry_context
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Client, Commit, Play, World, require
-from quorumquake.harness.core.request_steps import flags_of
-from quorumquake.harness.core.requests import Ask
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import flags_of
+from quorumquake.harness.records.fuzz.requests import Ask
+from quorumquake.harness.records.fuzz.steps import Step
 
 
 def flush(world: World, client: Client, step: Step) -> Play[None]:

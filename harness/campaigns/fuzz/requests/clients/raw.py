@@ -7,9 +7,9 @@ from typing import Final
 from quorumquake.harness.campaigns.fuzz.requests.clients.events import pause, resume
 from quorumquake.harness.campaigns.fuzz.requests.clients.reads import NO_LIMIT
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Play, World, require
-from quorumquake.harness.core.request_steps import flags_of, key_after
-from quorumquake.harness.core.requests import LONG, Message
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import flags_of, key_after
+from quorumquake.harness.records.fuzz.requests import LONG, Message
+from quorumquake.harness.records.fuzz.steps import Step
 
 _LONG_TTL_S: Final = 100_000
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Client, Play, World, locks_in, require
-from quorumquake.harness.core.request_steps import OF_READERS, flags_of
-from quorumquake.harness.core.requests import HIGHEST, Message
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import OF_READERS, flags_of
+from quorumquake.harness.records.fuzz.requests import HIGHEST, Message
+from quorumquake.harness.records.fuzz.steps import Step
 
 NO_LIMIT: Final = 1024  # more keys than a program has
 

@@ -7,9 +7,9 @@ from typing import Final
 from quorumquake.harness.campaigns.fuzz.requests.clients.locks import await_locks
 from quorumquake.harness.campaigns.fuzz.requests.clients.reads import NO_LIMIT
 from quorumquake.harness.campaigns.fuzz.requests.clients.world import Client, Inquiry, Play, World, require
-from quorumquake.harness.core.request_steps import INDEX, flags_of
-from quorumquake.harness.core.requests import HIGHEST, MILLISECOND_TS, Ask, Message
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import INDEX, flags_of
+from quorumquake.harness.records.fuzz.requests import HIGHEST, MILLISECOND_TS, Ask, Message
+from quorumquake.harness.records.fuzz.steps import Step
 
 _DECIDING: Final = (None, "TTLExpireRollback", "LockNotExistRollback")  # the actions after which the outcome is final
 _LATE_FLAGS: Final = {

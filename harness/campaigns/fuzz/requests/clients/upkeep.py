@@ -17,9 +17,9 @@ from quorumquake.harness.campaigns.fuzz.requests.clients.world import (
     require,
     single_locks,
 )
-from quorumquake.harness.core.request_steps import KEYS, ROWS, flags_of
-from quorumquake.harness.core.requests import HIGHEST, Message
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import KEYS, ROWS, flags_of
+from quorumquake.harness.records.fuzz.requests import HIGHEST, Message
+from quorumquake.harness.records.fuzz.steps import Step
 
 _ROUNDS: Final = 4  # a shared lock on a primary key hides that transaction's status until the shared lock is gone
 

@@ -8,9 +8,9 @@ from typing import Final, Literal, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from quorumquake.harness.core.request_steps import INDEX, flags_of, key_after
-from quorumquake.harness.core.requests import END, FIRST, LONGEST_TTL_MS, MILLISECOND_TS, Ask, Message, Sent
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.request_steps import INDEX, flags_of, key_after
+from quorumquake.harness.records.fuzz.requests import END, FIRST, LONGEST_TTL_MS, MILLISECOND_TS, Ask, Message, Sent
+from quorumquake.harness.records.fuzz.steps import Step
 
 T = TypeVar("T")
 Play = Generator[Ask, Message, T]

@@ -7,7 +7,7 @@ from typing import Final, Literal
 import msgspec
 
 from quorumquake.harness.core.record import Record
-from quorumquake.harness.core.stall_bound import Timers
+from quorumquake.harness.records.stalls.bound import Timers
 
 Kind = Literal[
     "timestamps", "region", "key", "resolved-ts", "replica", "library",

@@ -9,8 +9,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.harness.core.disaster_record import DisasterEntry
 from quorumquake.harness.core.record import Record
+from quorumquake.harness.records.drill.disaster_entries import DisasterEntry
 
 
 class Begin(msgspec.Struct, frozen=True, tag="begin"):

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from quorumquake.harness.core.anomaly import Anomaly
-from quorumquake.harness.core.rules import RULE_CHECKER, RuleResults
 from quorumquake.harness.core.text import count
+from quorumquake.harness.records.rules import RULE_CHECKER, RuleResults
 
 
 class Advisory(msgspec.Struct, frozen=True):

@@ -6,8 +6,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.harness.core.disasters import DISASTERS
-from quorumquake.harness.core.results import Results
+from quorumquake.harness.records.drill.disasters import DISASTERS
+from quorumquake.harness.records.results import Results
 
 DRILL_CHECKER: Final = "drill"
 HARNESS_LIMIT: Final = "The harness was a limit"  # begins a remark on payments that it began late

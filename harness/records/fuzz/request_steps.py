@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorumquake.harness.core.steps import Step
+from quorumquake.harness.records.fuzz.steps import Step
 
 ROWS: Final = "abcd"
 INDEXED: Final = "a"  # the row that has an index

@@ -12,8 +12,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.harness.core import feed
 from quorumquake.harness.core.record import Record
+from quorumquake.harness.records import feed
 
 POLL_MS: Final = 1_000  # the least time between two entries ``Waited``
 

@@ -9,17 +9,17 @@ from typing import Any, Literal
 import msgspec
 from msgspec.structs import replace
 
-from quorumquake.harness.core.advisory import Advisory
 from quorumquake.harness.core.anomaly import Anomaly
 from quorumquake.harness.core.broken_rule import BrokenRule
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
-from quorumquake.harness.core.leaks import Leaks
-from quorumquake.harness.core.losses import FORBIDDEN_LOSSES, PERMITTED, loss_words
-from quorumquake.harness.core.reach import Reach
-from quorumquake.harness.core.rules import RuleResults
-from quorumquake.harness.core.terms import Terms
 from quorumquake.harness.core.verdict import Incident, Validity, Verdict
+from quorumquake.harness.records.advisory import Advisory
+from quorumquake.harness.records.leaks import Leaks
+from quorumquake.harness.records.losses import FORBIDDEN_LOSSES, PERMITTED, loss_words
+from quorumquake.harness.records.reach import Reach
+from quorumquake.harness.records.rules import RuleResults
+from quorumquake.harness.records.terms import Terms
 
 
 class Reading(msgspec.Struct, frozen=True):

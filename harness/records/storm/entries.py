@@ -7,8 +7,8 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
-from quorumquake.harness.core.probes import Comparison, End, ReplicaState
 from quorumquake.harness.core.record import Folder, Record, UnusableRecord
+from quorumquake.harness.records.stalls.probes import Comparison, End, ReplicaState
 
 _LAST: Final = 2  # an earlier program can leave the state that a later one meets
 

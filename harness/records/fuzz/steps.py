@@ -7,8 +7,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.harness.core.feed import RowKind
-from quorumquake.harness.core.requests import Sent
+from quorumquake.harness.records.feed import RowKind
+from quorumquake.harness.records.fuzz.requests import Sent
 
 KEYS: Final = "abcd"  # a and b lie in one region, c and d in the next
 ABSENT: Final = ""

@@ -14,7 +14,7 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
-from quorumquake.harness.core.shipped import ShippedFinding, is_before, numbers_of, shipped_findings
+from quorumquake.harness.records.shipped import ShippedFinding, is_before, numbers_of, shipped_findings
 
 Server = Literal["TiKV", "PD"]
 

@@ -6,11 +6,11 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorumquake.harness.core.advisory import Advisory
 from quorumquake.harness.core.anomaly import Anomaly
 from quorumquake.harness.core.record import Record
 from quorumquake.harness.core.text import count, printable
-from quorumquake.harness.core.usage import Usage
+from quorumquake.harness.records.advisory import Advisory
+from quorumquake.harness.records.usage import Usage
 
 LEAK_CHECKER: Final = "leaks"
 NO_GAUGE: Final = "its release has no gauge for them"  # a reason in ``Reading.unseen``; stored records have this text

@@ -1,0 +1,1 @@
+"""The entries of the files that capabilities keep, which clusters, faults, checkers and reports share."""

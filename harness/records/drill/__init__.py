@@ -1,0 +1,1 @@
+"""What a drill records, and the table that its checker computes."""

@@ -1,0 +1,1 @@
+"""The programs of ``fuzz``, and the answers to their steps."""

@@ -1,0 +1,1 @@
+"""The programs of a storm, and how each ended."""

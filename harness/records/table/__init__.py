@@ -1,0 +1,1 @@
+"""The keys and queries of the workload ``table``."""
