@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from markupsafe import Markup
 
-from quorumquake.checkers.progress.checker import NAME
+from quorumquake.checkers.stalls.checker import NAME
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.checkers.store import old_data
+from quorumquake.checkers.epochs import old_data
 from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.records.results import Results
 

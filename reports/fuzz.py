@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from quorumquake.checkers.requests.judge import CHANGE
-from quorumquake.checkers.store.programs import CHECKER
+from quorumquake.checkers.fuzz.programs import CHECKER
+from quorumquake.checkers.fuzz.requests.judge import CHANGE
 from quorumquake.harness.config.options import CERTIFICATES
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code

@@ -17,7 +17,7 @@ import numpy as np
 import numpy.typing as npt
 from markupsafe import Markup
 
-from quorumquake.checkers.run.upgrade_steps import UPGRADE
+from quorumquake.checkers.run.upgrade import UPGRADE
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.text import duration
 from quorumquake.harness.core.time import MILLISECOND, SECOND, merge_spans

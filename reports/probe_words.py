@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.checkers.progress.checker import NAME as PROGRESS
-from quorumquake.checkers.progress.checker import UNJUDGED
+from quorumquake.checkers.stalls.checker import NAME as PROGRESS
+from quorumquake.checkers.stalls.checker import UNJUDGED
 from quorumquake.harness.core.text import count, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.results import Results

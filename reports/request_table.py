@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
 
-from quorumquake.checkers.requests.differences import meaning
+from quorumquake.checkers.fuzz.requests.differences import meaning
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.records.fuzz.request_steps import OF_CLIENTS, OF_SUBSCRIBERS
 from quorumquake.harness.records.fuzz.requests import HIGHEST, Message, Sent

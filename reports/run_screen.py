@@ -11,10 +11,10 @@ from typing import Final
 from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.gist import after_gist
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.checkers.progress.checker import NAME as PROGRESS
-from quorumquake.checkers.progress.checker import UNJUDGED
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.write_outages import write_outage_in
+from quorumquake.checkers.stalls.checker import NAME as PROGRESS
+from quorumquake.checkers.stalls.checker import UNJUDGED
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode, UsageError
 from quorumquake.harness.core.op import STORM

@@ -23,7 +23,7 @@ from quorumquake.checkers.run.stats import (
     served_share,
     with_causes,
 )
-from quorumquake.checkers.run.upgrade_steps import UPGRADE
+from quorumquake.checkers.run.upgrade import UPGRADE
 from quorumquake.checkers.run.write_outages import WRITE_OUTAGE, write_outage_in
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE

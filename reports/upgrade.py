@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.run.upgrade_steps import UPGRADE, Load, UpgradeStep, steps_around
+from quorumquake.checkers.run.upgrade import UPGRADE, Load, UpgradeStep, steps_around
 from quorumquake.harness.core.text import count, duration, listed, printable
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results

@@ -13,7 +13,7 @@ from quorumquake.checkers.commits import Write
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.feed.findings import shown
 from quorumquake.checkers.mentions import naming
-from quorumquake.checkers.progress.checker import add_timed
+from quorumquake.checkers.stalls.checker import add_timed
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.text import count, instant, listed, printable
 from quorumquake.harness.records.backups import Found, Ingested, Restored, Sum, Summed, View, crc64, crc_and_size

@@ -14,7 +14,7 @@ from quorumquake.checkers.commits import COMMIT_TS, Write
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.feed.findings import shown
 from quorumquake.checkers.mentions import of_write
-from quorumquake.checkers.progress.checker import add_timed
+from quorumquake.checkers.stalls.checker import add_timed
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.records.backups import POLL_MS, Announced, Entry, Flushed, Span, StoredRow, Waited

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.run.damage_exits import DamageExits
-from quorumquake.checkers.run.upgrade_steps import UPGRADE
+from quorumquake.checkers.run.upgrade import UPGRADE
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import SECOND

@@ -12,11 +12,11 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.requests.judge import broken_promise
-from quorumquake.checkers.requests.raw import DELETE_MARK
+from quorumquake.checkers.fuzz.lost_locks import LOST_LOCK
+from quorumquake.checkers.fuzz.programs import CRASH, STUCK, Violation, judge
+from quorumquake.checkers.fuzz.requests.judge import broken_promise
+from quorumquake.checkers.fuzz.requests.raw import DELETE_MARK
 from quorumquake.checkers.shipped.stale_old_value import WRONG_OLD_VALUE, sent_cached_values_in_program
-from quorumquake.checkers.store.lost_locks import LOST_LOCK
-from quorumquake.checkers.store.programs import CRASH, STUCK, Violation, judge
 from quorumquake.harness.core.known import Recognition, contains
 from quorumquake.harness.records.fuzz.steps import (
     ABSENT,

@@ -13,10 +13,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.commits import COMMIT_TS
+from quorumquake.checkers.fuzz.program_replay import ProgramTxn, replay
+from quorumquake.checkers.fuzz.programs import judge
 from quorumquake.checkers.shipped.feed_index import SentRow, Version
 from quorumquake.checkers.shipped.record import RunRecord
-from quorumquake.checkers.store.program_replay import ProgramTxn, replay
-from quorumquake.checkers.store.programs import judge
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.traced_request import TracedRequest
 from quorumquake.harness.records.fuzz.steps import INITIAL, FeedEvent, FeedStream, StepOutcome, Trace

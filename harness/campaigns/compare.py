@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from quorumquake.checkers.run.stats import NOTABLE_NS
-from quorumquake.checkers.run.upgrade_steps import UpgradeStep
+from quorumquake.checkers.run.upgrade import UpgradeStep
 from quorumquake.harness.campaigns.compare_conditions import other_options, other_scenarios, other_settings
 from quorumquake.harness.campaigns.compare_lockstep import read_lockstep
 from quorumquake.harness.campaigns.drill.compare import compare_drills

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from quorumquake.checkers.epochs.old_data import LastState
 from quorumquake.checkers.run.outline import EpochSummary, LongHistory, Outline, summarise
-from quorumquake.checkers.store.old_data import LastState
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import RECORD_SIZE, open_regular

@@ -7,11 +7,11 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Final, cast
 
+from quorumquake.checkers.epochs.old_data import NAME, LastState, OldEpoch
 from quorumquake.checkers.evidence import FoundAnomalies, run_checks
 from quorumquake.checkers.run.outline import Outline
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.checkers.run.stats import Stats
-from quorumquake.checkers.store.old_data import NAME, LastState, OldEpoch
 from quorumquake.harness.check.merge import ONCE_IS_ENOUGH, Merger
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import Checked, check_epoch, history_of, load_common, read_state

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable
 from typing import Final
 
-from quorumquake.checkers.leaks import judge_leaks, standing_of
+from quorumquake.checkers.leaks.checker import judge_leaks, standing_of
 from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.harness.check.assumptions import first_excess_ns
 from quorumquake.harness.config.options import RunSpec

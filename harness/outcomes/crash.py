@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorumquake.checkers.requests.judge import OF_OTHER
+from quorumquake.checkers.fuzz.requests.judge import OF_OTHER
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.known import quoted_line
 from quorumquake.harness.core.panics import panic_signature

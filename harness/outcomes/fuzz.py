@@ -11,9 +11,9 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.checkers.anomalies import failing_option
-from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
+from quorumquake.checkers.fuzz.programs import CRASH
+from quorumquake.checkers.fuzz.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.checkers.shipped.programs import resembled_crash
-from quorumquake.checkers.store.programs import CRASH
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import NO_FACTS, Facts

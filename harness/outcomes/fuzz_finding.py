@@ -8,8 +8,8 @@ from pathlib import Path
 import msgspec
 
 from quorumquake.checkers.anomalies import failing_option
-from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
-from quorumquake.checkers.store.programs import CRASH, STUCK, WRONG_WRITE, Violation
+from quorumquake.checkers.fuzz.programs import CRASH, STUCK, WRONG_WRITE, Violation
+from quorumquake.checkers.fuzz.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly, Recognition

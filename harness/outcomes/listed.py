@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.checkers.fuzz.requests.judge import CHANGE
 from quorumquake.checkers.incidents.gist import gist
-from quorumquake.checkers.requests.judge import CHANGE
 from quorumquake.checkers.rules.catalogue import RULES
 from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.requests.judge import CHANGE, OF_OTHER, OTHER_BUILD, broken_promise
+from quorumquake.checkers.fuzz.requests.judge import CHANGE, OF_OTHER, OTHER_BUILD, broken_promise
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import NO_FACTS
 from quorumquake.harness.core.text import count

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.run.upgrade_steps import Load, UpgradeStep
+from quorumquake.checkers.run.upgrade import Load, UpgradeStep
 from quorumquake.harness.core.text import duration, printable
 
 _NAME: Final = 40  # characters of a node

@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.requests.judge import OF_OTHER
-from quorumquake.checkers.store.programs import CRASH, STUCK
+from quorumquake.checkers.fuzz.programs import CRASH, STUCK
+from quorumquake.checkers.fuzz.requests.judge import OF_OTHER
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import CERTIFICATES, RUN
 from quorumquake.harness.core.command_text import command_text

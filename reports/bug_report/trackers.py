@@ -9,8 +9,8 @@ from typing import Any, Final, Literal, NamedTuple
 from quorumquake.checkers.anomalies import failing_option
 from quorumquake.checkers.client_library import CLIENT_ANOMALY, CLIENT_CHECKERS
 from quorumquake.checkers.library.mistakes import TAP
-from quorumquake.checkers.progress.checker import NAME as PROGRESS
 from quorumquake.checkers.run.server_exits import SERVERS
+from quorumquake.checkers.stalls.checker import NAME as PROGRESS
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results

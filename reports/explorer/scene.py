@@ -11,7 +11,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import f_code
 from quorumquake.checkers.incidents.raft_scope import raft_scope
-from quorumquake.checkers.run.upgrade_steps import UPGRADE
+from quorumquake.checkers.run.upgrade import UPGRADE
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import READBACK
 from quorumquake.harness.core.text import count, lower_first, printable

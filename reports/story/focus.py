@@ -8,11 +8,11 @@ from typing import Final
 
 import numpy as np
 
+from quorumquake.checkers.deep.cold_keys import CHANGED, steps_of
 from quorumquake.checkers.incidents.bank import is_bank, read_bank
 from quorumquake.checkers.incidents.gist import gist_sentence
 from quorumquake.checkers.incidents.sources import calls_at, read_versions
 from quorumquake.checkers.incidents.versions import Key, TracedTxn, TracedVersions, ancestors
-from quorumquake.checkers.store.cold_keys import CHANGED, steps_of
 from quorumquake.harness.core.op import FAIL, OK
 from quorumquake.harness.core.text import printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly

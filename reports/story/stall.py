@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from quorumquake.checkers.incidents.gist import gist_sentence
-from quorumquake.checkers.progress.explain import last_error
+from quorumquake.checkers.stalls.explain import last_error
 from quorumquake.harness.core.text import instant
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.reports.node_logs import NodeLogs

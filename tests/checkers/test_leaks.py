@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.checkers.leaks import judge_leaks, standing_of
+from quorumquake.checkers.leaks.checker import judge_leaks, standing_of
 from quorumquake.harness.records.leaks import HOLDINGS
 from quorumquake.harness.records.usage import Usage
 from tests.support.leaks import BOUND_S, reading, record

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.checkers.requests.judge import violations_in
+from quorumquake.checkers.fuzz.requests.judge import violations_in
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally, read_result
 from quorumquake.harness.campaigns.gate import GateLimit, read_gate
 from quorumquake.harness.campaigns.gate_lockstep import plan_lockstep

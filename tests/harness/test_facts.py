@@ -12,9 +12,9 @@ import quorumquake as qq
 from quorumquake.checkers.library.blame import Causes
 from quorumquake.checkers.library.mistakes import LibraryMistakes, NotedMistake
 from quorumquake.checkers.run.server_exits import ServerExits
-from quorumquake.checkers.run.settling import find_stuck_locks
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import recognise_anomaly
+from quorumquake.checkers.stalls.settling import find_stuck_locks
 from quorumquake.harness.check.findings import finding_of
 from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.core.facts import Facts

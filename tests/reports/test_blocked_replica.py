@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.checkers.progress.explain import explain, facts_of
-from quorumquake.checkers.progress.stalls import Stall
+from quorumquake.checkers.stalls.explain import explain, facts_of
+from quorumquake.checkers.stalls.sweeps import Stall
 from quorumquake.harness.campaigns import trial
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ENDED_EARLY, GAVE_UP, NOT_UNDONE, EnvironmentFailure, ExitCode

@@ -7,8 +7,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.checkers.incidents.diagnosis import with_incidents
-from quorumquake.checkers.store.programs import Violation
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding

@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorumquake.checkers.progress.explain import explain, facts_of
-from quorumquake.checkers.progress.stalls import Stall
+from quorumquake.checkers.stalls.explain import explain, facts_of
+from quorumquake.checkers.stalls.sweeps import Stall
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict

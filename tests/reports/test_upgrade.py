@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
-from quorumquake.checkers.run.upgrade_steps import upgrade_steps
+from quorumquake.checkers.run.upgrade import upgrade_steps
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND

@@ -7,7 +7,7 @@ entry of ``--known``, asks for the fixture ``true_sentences``.
 
 import pytest
 
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.harness.core.verdict import Anomaly
 
 NONSENSE = "colourless green ideas sleep furiously."

@@ -2,8 +2,8 @@
 
 import msgspec
 
-from quorumquake.checkers.requests.judge import CHANGE, OTHER_BUILD
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.fuzz.programs import Violation
+from quorumquake.checkers.fuzz.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.harness.campaigns.fuzz import command
 from quorumquake.harness.campaigns.fuzz.tally import write_result
 from quorumquake.harness.outcomes.fuzz import FuzzFinding

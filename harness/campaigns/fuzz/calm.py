@@ -8,8 +8,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.store.lost_locks import find_lost_lock
-from quorumquake.checkers.store.programs import judge
+from quorumquake.checkers.fuzz.lost_locks import find_lost_lock
+from quorumquake.checkers.fuzz.programs import judge
 from quorumquake.cluster.api.stalls import Probes
 from quorumquake.cluster.tikv.stalls import ProbedCluster, open_probes
 from quorumquake.harness.core.errors import EnvironmentFailure

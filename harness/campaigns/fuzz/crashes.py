@@ -12,8 +12,8 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from quorumquake.checkers.requests.judge import broken_promise
-from quorumquake.checkers.store.programs import CRASH, Violation
+from quorumquake.checkers.fuzz.programs import CRASH, Violation
+from quorumquake.checkers.fuzz.requests.judge import broken_promise
 from quorumquake.harness.campaigns.fuzz.shortcuts import shortcuts
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster

@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.requests.judge import OF_OTHER
+from quorumquake.checkers.fuzz.requests.judge import OF_OTHER
 from quorumquake.cluster.api import OnStep, ignore_step
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from quorumquake.checkers.requests.judge import CHANGE
-from quorumquake.checkers.store.programs import CRASH, STUCK
+from quorumquake.checkers.fuzz.programs import CRASH, STUCK
+from quorumquake.checkers.fuzz.requests.judge import CHANGE
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.outcomes.crash import Crash, as_in_a_run

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.checkers.requests.differences import compare
-from quorumquake.checkers.requests.judge import CHANGE, violations_in
-from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
+from quorumquake.checkers.fuzz.programs import CRASH, STUCK, Violation
+from quorumquake.checkers.fuzz.requests.differences import compare
+from quorumquake.checkers.fuzz.requests.judge import CHANGE, violations_in
 from quorumquake.harness.campaigns.fuzz.requests.ahead import DrawsAhead, Order
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.campaigns.fuzz.tally import Form

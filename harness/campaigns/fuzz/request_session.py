@@ -12,8 +12,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.requests.judge import OTHER_BUILD, broken_promise, violations_in
-from quorumquake.checkers.store.programs import CRASH
+from quorumquake.checkers.fuzz.programs import CRASH
+from quorumquake.checkers.fuzz.requests.judge import OTHER_BUILD, broken_promise, violations_in
 from quorumquake.cluster.api import Cluster, OnStep, ignore_step
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError, until_pd

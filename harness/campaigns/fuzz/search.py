@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from quorumquake.checkers.store.programs import CRASH, STUCK, Violation
+from quorumquake.checkers.fuzz.programs import CRASH, STUCK, Violation
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges, with_subscriptions
 from quorumquake.harness.campaigns.fuzz.policy import SHRINK_SHARE
 from quorumquake.harness.campaigns.fuzz.triage import RELIABLE, REPETITIONS, Triage

@@ -20,8 +20,8 @@ import msgspec
 from hypothesis.configuration import set_hypothesis_home_dir
 
 from quorumquake.checkers.anomalies import rests_on_time
+from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.checkers.shipped.programs import recognise_program, resembled_crash
-from quorumquake.checkers.store.programs import Violation
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program

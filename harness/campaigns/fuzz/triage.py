@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from quorumquake.checkers.anomalies import failing_option
-from quorumquake.checkers.store.programs import Violation, judge
+from quorumquake.checkers.fuzz.programs import Violation, judge
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.shrink import shrink, without_step
 from quorumquake.harness.campaigns.fuzz.tally import Form, FuzzTally

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorumquake.checkers.requests.judge import OF_OTHER
+from quorumquake.checkers.fuzz.requests.judge import OF_OTHER
 from quorumquake.cluster.api import Cluster, OnStep, ignore_step
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.fuzz.lanes import Lanes

@@ -15,9 +15,9 @@ import secrets
 from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import Any, Final, NamedTuple, cast
 
+from quorumquake.checkers.deep import cold_keys
+from quorumquake.checkers.deep.cold_keys import ABSENT, DAMAGED, LONE_GET, LONE_KEY, LONE_PUT, ColdKeyLedger
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.checkers.store import cold_keys
-from quorumquake.checkers.store.cold_keys import ABSENT, DAMAGED, LONE_GET, LONE_KEY, LONE_PUT, ColdKeyLedger
 from quorumquake.cluster.api import LOGICAL_BITS, Store
 from quorumquake.cluster.api.errors import Aborted, KeyExists, LostValue, StoreError, TooOld
 from quorumquake.cluster.api.store import Compacts, ReadsReplicas

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, cast
 
+from quorumquake.checkers.deep.stored_values import NAME, failed_at_values, find_wrong_values
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.checkers.store.stored_values import NAME, failed_at_values, find_wrong_values
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import DamagedValue
 from quorumquake.cluster.api.layer import Layer

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, Protocol
 
-from quorumquake.checkers.store.old_data import LastState
+from quorumquake.checkers.epochs.old_data import LastState
 from quorumquake.harness.config.epoch_sizes import Sizes
 from quorumquake.harness.core.generators import (
     Modified,

@@ -11,8 +11,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from quorumquake.checkers.epochs.old_data import LastState, OldEpoch
 from quorumquake.checkers.evidence import FoundAnomalies
-from quorumquake.checkers.store.old_data import LastState, OldEpoch
 from quorumquake.harness.check.parts import read_state
 from quorumquake.harness.core.generators import Modified, NextOp, each, is_taken, later, sequence
 from quorumquake.harness.core.interfaces import PENDING, Context, Generator

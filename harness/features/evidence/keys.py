@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from quorumquake.checkers.store.cold_keys import CHANGED
+from quorumquake.checkers.deep.cold_keys import CHANGED
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import NEMESIS, Op, transactions_in
 from quorumquake.harness.core.stored_keys import decode_key

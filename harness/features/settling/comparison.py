@@ -6,7 +6,7 @@ import asyncio
 import math
 from typing import Final
 
-from quorumquake.checkers.progress.checker import comparable
+from quorumquake.checkers.stalls.checker import comparable
 from quorumquake.cluster.api.replicas import scan_replicas
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.settling.prober import Prober

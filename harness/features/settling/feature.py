@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.checkers.progress.checker import NAME, ProgressChecker
-from quorumquake.checkers.run import settling
+from quorumquake.checkers.stalls import settling
+from quorumquake.checkers.stalls.checker import NAME, ProgressChecker
 from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.stalls import Probes
 from quorumquake.harness.config.options import RunSpec

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.progress.stalls import StallFinder
+from quorumquake.checkers.stalls.sweeps import StallFinder
 from quorumquake.cluster.api.stalls import Answer, Probes, Route
 from quorumquake.cluster.api.store import LOGICAL_BITS
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock

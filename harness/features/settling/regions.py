@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.progress.explain import symptom_of
+from quorumquake.checkers.stalls.explain import symptom_of
 from quorumquake.cluster.api.replicas import catch_up
 from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.harness.core.time import SECOND

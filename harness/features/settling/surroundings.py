@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from quorumquake.checkers.progress.stalls import LIBRARY_FAILURES
+from quorumquake.checkers.stalls.sweeps import LIBRARY_FAILURES
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.op import INVOKE, OK, REQUESTS, Op
 from quorumquake.harness.records.stalls.probes import Conditions

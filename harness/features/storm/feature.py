@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from quorumquake.checkers.progress.storm import StormChecker
+from quorumquake.checkers.storm.checker import StormChecker
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.raft import QUICK_TICK_MS, USUAL_REPLICAS, RaftMessages

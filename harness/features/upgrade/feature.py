@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.run.upgrade_steps import upgrade_steps
+from quorumquake.checkers.run.upgrade import upgrade_steps
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec

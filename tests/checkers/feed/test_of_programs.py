@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.checkers.store.programs import judge
+from quorumquake.checkers.fuzz.programs import judge
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.outcomes.fuzz import FuzzResult

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from quorumquake.checkers.progress.checker import ProgressChecker
+from quorumquake.checkers.stalls.checker import ProgressChecker
 from quorumquake.cluster.tikv.settings.timers import timers_of
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INVOKE, Op

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorumquake.checkers.progress.storm import StormChecker
+from quorumquake.checkers.storm.checker import StormChecker
 from quorumquake.cluster.api.stalls import Answer
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorumquake.checkers.requests.judge import broken_promise
+from quorumquake.checkers.fuzz.requests.judge import broken_promise
 from quorumquake.cluster.request_model.store import ModelStore
 from tests.support.request_bugs import RetryConflictsWithItsCommit
 from tests.support.request_programs import outcomes_on, program_of, sent_by

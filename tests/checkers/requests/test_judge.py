@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.checkers.requests.judge import CHANGE, broken_promise, violations_in
+from quorumquake.checkers.fuzz.requests.judge import CHANGE, broken_promise, violations_in
 from quorumquake.cluster.request_model.store import ModelPanic, ModelStore
 from quorumquake.harness.records.fuzz.request_steps import FLAGS_OF_CALL, KEYS, OF_NOBODY
 from quorumquake.harness.records.fuzz.steps import Program, Step, Trace

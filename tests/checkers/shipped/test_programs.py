@@ -8,8 +8,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from quorumquake.checkers.fuzz.programs import CRASH, Violation, judge
 from quorumquake.checkers.shipped.programs import PROVABLE, recognise_program
-from quorumquake.checkers.store.programs import CRASH, Violation, judge
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.records.fuzz.steps import Exchange, Program, Step, Trace
 from quorumquake.harness.records.shipped import shipped_findings

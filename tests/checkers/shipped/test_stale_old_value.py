@@ -7,10 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.feed.checker import anomalies_in
+from quorumquake.checkers.fuzz.programs import judge
 from quorumquake.checkers.shipped.programs import recognise_program
 from quorumquake.checkers.shipped.record import RunRecord
 from quorumquake.checkers.shipped.runs import recognise_anomaly
-from quorumquake.checkers.store.programs import judge
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History

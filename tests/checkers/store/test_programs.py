@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.checkers.store.programs import judge
+from quorumquake.checkers.fuzz.programs import judge
 from quorumquake.harness.records.fuzz.steps import CLOSING, READS, Program, StepOutcome, Trace
 from tests.support.programs import step_of
 

@@ -6,7 +6,7 @@ import re
 import msgspec
 import pytest
 
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.harness.campaigns.fuzz.tally import write_finding, write_result
 from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.campaigns.rounds.summary import summarise_search

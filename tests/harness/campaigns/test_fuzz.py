@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.harness.campaigns.fuzz.calls import left_out
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges, with_subscriptions
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy

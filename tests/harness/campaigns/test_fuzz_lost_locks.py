@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.checkers.store.programs import judge
+from quorumquake.checkers.fuzz.programs import judge
 from quorumquake.harness.campaigns.fuzz import calm
 from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult

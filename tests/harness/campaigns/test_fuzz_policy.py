@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.checkers.store.programs import Violation, judge
+from quorumquake.checkers.fuzz.programs import Violation, judge
 from quorumquake.harness.campaigns.fuzz import search as module
 from quorumquake.harness.campaigns.fuzz import triage
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy

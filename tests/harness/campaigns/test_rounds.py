@@ -10,7 +10,7 @@ from itertools import islice
 
 import pytest
 
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.cluster.tikv.settings.varied import draw_settings
 from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.campaigns.loop import carry_out

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from quorumquake.checkers.store.cold_keys import ABSENT, CHANGED, DAMAGED, NAME, ColdKeyLedger, steps_of
+from quorumquake.checkers.deep.cold_keys import ABSENT, CHANGED, DAMAGED, NAME, ColdKeyLedger, steps_of
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.cluster.api.errors import LostValue, Unavailable
 from quorumquake.cluster.api.layer import Layer

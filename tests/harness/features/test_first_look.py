@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.checkers.progress.checker import UNJUDGED
+from quorumquake.checkers.stalls.checker import UNJUDGED
 from quorumquake.cluster.api.stalls import Answer, MetLock, SafeTs
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.stalls import SimProbes

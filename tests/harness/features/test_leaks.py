@@ -8,7 +8,7 @@ from unittest import mock
 import msgspec
 import pytest
 
-from quorumquake.checkers.leaks import judge_leaks
+from quorumquake.checkers.leaks.checker import judge_leaks
 from quorumquake.cluster.api.facilities import Facilities
 from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
 from quorumquake.harness.campaigns.rounds.order import RoundOrder

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.checkers.run import settling
+from quorumquake.checkers.stalls import settling
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.stored_keys import decode_key, encode_key
 from quorumquake.harness.core.virtual_time import VirtualLoop

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from quorumquake.checkers.store.cold_keys import steps_of
+from quorumquake.checkers.deep.cold_keys import steps_of
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import COLLECT
 from quorumquake.harness.history.history import History

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorumquake.checkers.requests.history import start_of
+from quorumquake.checkers.fuzz.requests.history import start_of
 from quorumquake.cluster.request_model.records import CHANGES, Row
 from quorumquake.harness.records.fuzz.request_steps import KEYS
 from quorumquake.harness.records.fuzz.requests import END, HIGHEST, Ask, Message

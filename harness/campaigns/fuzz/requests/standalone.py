@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorumquake.checkers.requests.judge import OTHER_BUILD
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.fuzz.programs import Violation
+from quorumquake.checkers.fuzz.requests.judge import OTHER_BUILD
 from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import standalone_source
 from quorumquake.harness.records.fuzz.steps import Trace
 

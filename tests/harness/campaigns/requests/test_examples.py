@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.checkers.requests.judge import broken_promise
+from quorumquake.checkers.fuzz.requests.judge import broken_promise
 from quorumquake.checkers.shipped.programs import recognise_program
 from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.harness.campaigns.fuzz.program_file import read_program

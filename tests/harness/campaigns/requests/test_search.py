@@ -7,8 +7,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from quorumquake.checkers.requests.judge import violations_in
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.fuzz.programs import Violation
+from quorumquake.checkers.fuzz.requests.judge import violations_in
 from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.program_file import read_program

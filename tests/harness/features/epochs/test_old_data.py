@@ -2,8 +2,8 @@
 
 import pytest
 
+from quorumquake.checkers.epochs.old_data import LastState, OldEpoch
 from quorumquake.checkers.evidence import FoundAnomalies
-from quorumquake.checkers.store.old_data import LastState, OldEpoch
 from quorumquake.harness.core.op import Op
 
 ONE, TWO = [0, 10, 3, 7, 5], [1, 10, 2, 7, 4]  # account, balance, version, writer, previous

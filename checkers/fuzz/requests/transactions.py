@@ -18,8 +18,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from quorumquake.checkers.requests.history import CHECK, History, Txn, shown, start_of
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.fuzz.programs import Violation
+from quorumquake.checkers.fuzz.requests.history import CHECK, History, Txn, shown, start_of
 from quorumquake.harness.records.fuzz.requests import Sent
 
 _RECORD_TYPES: Final = {"Put": "Put", "Insert": "Put", "Del": "Del", "Lock": "Lock", "SharedLock": "Lock"}

@@ -20,9 +20,9 @@ from quorumquake.checkers.commits import LAST_TS, Commits, Write
 from quorumquake.checkers.feed.deliveries import Deliveries, check_old_value, report_missing
 from quorumquake.checkers.feed.findings import Findings
 from quorumquake.checkers.feed.subscriptions import Subscription
-from quorumquake.checkers.requests.history import ABSENT, Exchange, History, shown
-from quorumquake.checkers.requests.state import State
-from quorumquake.checkers.store.programs import FEED_STALLED, Violation
+from quorumquake.checkers.fuzz.programs import FEED_STALLED, Violation
+from quorumquake.checkers.fuzz.requests.history import ABSENT, Exchange, History, shown
+from quorumquake.checkers.fuzz.requests.state import State
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.records.feed import Attempt, Opened, Outcome, Row, RowKind
 from quorumquake.harness.records.fuzz.requests import Message

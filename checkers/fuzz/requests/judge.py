@@ -8,13 +8,13 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.requests.answers import judge_answers
-from quorumquake.checkers.requests.differences import Difference, compare
-from quorumquake.checkers.requests.feed import judge_feed, judge_stalls
-from quorumquake.checkers.requests.history import History, exchanges_in
-from quorumquake.checkers.requests.raw import judge_raw
-from quorumquake.checkers.requests.transactions import judge_records, judge_transactions
-from quorumquake.checkers.store.programs import STUCK, Violation
+from quorumquake.checkers.fuzz.programs import STUCK, Violation
+from quorumquake.checkers.fuzz.requests.answers import judge_answers
+from quorumquake.checkers.fuzz.requests.differences import Difference, compare
+from quorumquake.checkers.fuzz.requests.feed import judge_feed, judge_stalls
+from quorumquake.checkers.fuzz.requests.history import History, exchanges_in
+from quorumquake.checkers.fuzz.requests.raw import judge_raw
+from quorumquake.checkers.fuzz.requests.transactions import judge_records, judge_transactions
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.records.fuzz.requests import UNANSWERED

@@ -7,8 +7,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.progress.promise import OF_ONE_MEMBER
-from quorumquake.checkers.progress.stalls import Stall
+from quorumquake.checkers.stalls.promise import OF_ONE_MEMBER
+from quorumquake.checkers.stalls.sweeps import Stall
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.text import instant, listed, printable
 from quorumquake.harness.core.time import SECOND

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.checkers.progress.checker import add_difference, add_timed, comparable
+from quorumquake.checkers.stalls.checker import add_difference, add_timed, comparable
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.input_limits import open_regular
 from quorumquake.harness.core.interfaces import CheckContext

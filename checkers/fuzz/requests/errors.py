@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from quorumquake.checkers.requests.history import LOCKING, READS, Fault, errors_in, shown, start_of
-from quorumquake.checkers.requests.state import SHARING, State, action_of, may_wait, outcomes_in
+from quorumquake.checkers.fuzz.requests.history import LOCKING, READS, Fault, errors_in, shown, start_of
+from quorumquake.checkers.fuzz.requests.state import SHARING, State, action_of, may_wait, outcomes_in
 from quorumquake.harness.records.fuzz.requests import CHECK, HIGHEST, UNKNOWN_FIELD, Message, Sent
 
 _NO_CAUSE: Final = "The store refused {} with the error {}, but no earlier request gives it a reason."

@@ -18,12 +18,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, TypeVar
 
-from quorumquake.checkers.requests.errors import false_errors
-from quorumquake.checkers.requests.history import ABSENT, READS, Fault, History, Version, shown, start_of
-from quorumquake.checkers.requests.locks import wrong_locks
-from quorumquake.checkers.requests.obstacles import missed_obstacles
-from quorumquake.checkers.requests.state import State
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.fuzz.programs import Violation
+from quorumquake.checkers.fuzz.requests.errors import false_errors
+from quorumquake.checkers.fuzz.requests.history import ABSENT, READS, Fault, History, Version, shown, start_of
+from quorumquake.checkers.fuzz.requests.locks import wrong_locks
+from quorumquake.checkers.fuzz.requests.obstacles import missed_obstacles
+from quorumquake.checkers.fuzz.requests.state import State
 from quorumquake.harness.records.fuzz.requests import HIGHEST, Message, Sent
 
 _EXISTS: Final = "a value"  # stands for the value in an answer that has only keys

@@ -15,8 +15,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from quorumquake.checkers.requests.history import LOCKING, Fault, errors_in, start_of
-from quorumquake.checkers.requests.state import SHARING, State, action_of, may_wait
+from quorumquake.checkers.fuzz.requests.history import LOCKING, Fault, errors_in, start_of
+from quorumquake.checkers.fuzz.requests.state import SHARING, State, action_of, may_wait
 from quorumquake.harness.records.fuzz.requests import CHECK, Message, Sent
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
-from quorumquake.checkers.requests.history import ABSENT, History, Version, start_of
+from quorumquake.checkers.fuzz.requests.history import ABSENT, History, Version, start_of
 from quorumquake.harness.records.fuzz.requests import CHECK, HIGHEST, Message, Sent
 
 PESSIMISTIC: Final = "PessimisticLock"

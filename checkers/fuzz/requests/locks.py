@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from quorumquake.checkers.requests.history import Fault, errors_in, start_of
-from quorumquake.checkers.requests.state import PESSIMISTIC, Lock, State, may_wait
+from quorumquake.checkers.fuzz.requests.history import Fault, errors_in, start_of
+from quorumquake.checkers.fuzz.requests.state import PESSIMISTIC, Lock, State, may_wait
 from quorumquake.harness.records.fuzz.requests import HIGHEST, MILLISECOND_TS, Message, Sent
 
 _EXPIRING: Final = ("TTLExpireRollback", "TTLExpirePessimisticRollback")

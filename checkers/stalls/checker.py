@@ -11,8 +11,8 @@ import msgspec
 from quorumquake.checkers.client_library import VERDICTS
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.checkers.progress.availability import Availability
-from quorumquake.checkers.progress.explain import (
+from quorumquake.checkers.stalls.availability import Availability
+from quorumquake.checkers.stalls.explain import (
     describe_look,
     describe_unjudged,
     explain,
@@ -20,7 +20,7 @@ from quorumquake.checkers.progress.explain import (
     name_of,
     summary_of,
 )
-from quorumquake.checkers.progress.stalls import Stall, StallFinder
+from quorumquake.checkers.stalls.sweeps import Stall, StallFinder
 from quorumquake.harness.core.facts import NO_FACTS, Facts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.record import Entries, UnusableRecord

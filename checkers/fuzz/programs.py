@@ -35,8 +35,8 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorumquake.checkers.feed.of_programs import judge_streams
-from quorumquake.checkers.store.lost_locks import LOST_LOCK, find_lost_lock
-from quorumquake.checkers.store.program_replay import ProgramTxn, ReturnedValue, replay
+from quorumquake.checkers.fuzz.lost_locks import LOST_LOCK, find_lost_lock
+from quorumquake.checkers.fuzz.program_replay import ProgramTxn, ReturnedValue, replay
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.records.fuzz.steps import (
     ABSENT,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from quorumquake.checkers.progress.promise import Circumstances
+from quorumquake.checkers.stalls.promise import Circumstances
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.records.stalls.probes import Attempt, Conditions, Subject, Sweep
 

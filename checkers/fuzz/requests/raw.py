@@ -7,8 +7,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.requests.history import Exchange
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.fuzz.programs import Violation
+from quorumquake.checkers.fuzz.requests.history import Exchange
 from quorumquake.harness.records.fuzz.requests import UNKNOWN_FIELD, Message
 
 DELETE_MARK: Final = "the lifetime of a delete mark"  # see docs/findings/deleted-key-ttl.md

@@ -1,0 +1,1 @@
+"""Judges what a long run reads of its closed epochs."""

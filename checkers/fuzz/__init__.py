@@ -1,0 +1,1 @@
+"""Judges the programs of ``fuzz``: those of transactions here, and those of single requests in ``requests/``."""

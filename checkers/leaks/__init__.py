@@ -1,0 +1,1 @@
+"""Judges what idle stores still hold."""

@@ -1,0 +1,1 @@
+"""Judges a storm of splits, merges and moves."""
