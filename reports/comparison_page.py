@@ -22,7 +22,6 @@ from quorumquake.harness.outcomes.comparison import (
     THROUGHPUT,
     TOO_FEW,
     WORSE,
-    WRITES_DOWN,
     Comparison,
     Difference,
     Side,
@@ -31,9 +30,10 @@ from quorumquake.harness.outcomes.comparison import (
 from quorumquake.harness.outcomes.lockstep import LockstepFinding, LockstepSearches
 from quorumquake.harness.records.release_bugs import KnownBug
 from quorumquake.harness.records.usage import MEASURES, amount
-from quorumquake.reports.html import render_page
 from quorumquake.reports.many_runs import runs_headline
+from quorumquake.reports.measures import WRITES_DOWN
 from quorumquake.reports.release_bugs import KNOWN_BUGS, bug_rows, method_words
+from quorumquake.reports.render import render_page
 from quorumquake.reports.text_page import Page
 from quorumquake.reports.upgrade import COST_HEADS
 

@@ -31,7 +31,7 @@ from quorumquake.harness.records.fuzz.steps import (
 )
 from quorumquake.reports.findings import add_finding_lines, add_finding_notices, add_known_notices, add_leading_finding
 from quorumquake.reports.first_screen import FirstScreen, fault_totals, some_of
-from quorumquake.reports.html import render_page
+from quorumquake.reports.render import render_page
 from quorumquake.reports.request_table import add_request_lines, request_rows, setting_of_requests
 from quorumquake.reports.text_page import Page
 from quorumquake.reports.wording import describe_anomaly

@@ -17,8 +17,8 @@ from quorumquake.harness.outcomes.guarantees import (
     WITHOUT_FAULTS,
     GuaranteeRow,
 )
-from quorumquake.reports.html import render_page
 from quorumquake.reports.progress import LiveDisplay
+from quorumquake.reports.render import render_page
 
 _STYLES: Final = {
     "holds": "green",

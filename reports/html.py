@@ -12,7 +12,6 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-import jinja2
 import msgspec
 from markupsafe import Markup
 
@@ -26,9 +25,9 @@ from quorumquake.checkers.run.write_outages import write_outage_in
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.output_kinds import PAGE
-from quorumquake.harness.core.errors import EARLY_STOPS, ExitCode
+from quorumquake.harness.core.errors import EARLY_STOPS
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.text import count, duration, either, instant, length, listed, period, printable
+from quorumquake.harness.core.text import duration, either
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
@@ -42,9 +41,8 @@ from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.harness.system.parallel import compute_both
 from quorumquake.harness.system.tuning import no_garbage_collection
-from quorumquake.reports import fault_wording, model_table, wording
-from quorumquake.reports.advisory import title_of
-from quorumquake.reports.bug_links import link_bugs, own_reports, recognitions_in, with_bug_links
+from quorumquake.reports import fault_wording, wording
+from quorumquake.reports.bug_links import recognitions_in
 from quorumquake.reports.explorer.embed import build_explorer
 from quorumquake.reports.explorer.payload import PARALLEL_ENTRIES
 from quorumquake.reports.leaders import leader_moves, leader_terms, read_leaders
@@ -57,30 +55,20 @@ from quorumquake.reports.long_run import (
     sampled_errors,
     slowest_faults,
 )
-from quorumquake.reports.model_words import CLAIMS
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.operations import OpView, Traces
-from quorumquake.reports.probe_words import probe_sentences
 from quorumquake.reports.proofs import show_anomalies, show_incidents
 from quorumquake.reports.reach import missed_line
 from quorumquake.reports.reads import reads_section
+from quorumquake.reports.render import jinja_environment, render_page
 from quorumquake.reports.run_facts import applied_command, applied_settings, run_facts
-from quorumquake.reports.sections import (
-    BRIEF,
-    kind_rows,
-    leaders_section,
-    outage_rows,
-    statistics_sections,
-)
+from quorumquake.reports.sections import kind_rows, leaders_section, outage_rows, statistics_sections
 from quorumquake.reports.statistics import Overview, overview
 from quorumquake.reports.story.build import build_story
 from quorumquake.reports.story.summary import beside_story, leads
 from quorumquake.reports.timeline import draw_timeline, window_around
 
-_TEMPLATES: Final = Path(__file__).parent / "templates"
-_TONES: Final = {ExitCode.VALID: "valid", ExitCode.ANOMALY: "invalid"}
 _FAULTS: Final = 200
-_TEXT: Final = 4_000  # characters of any other value
 
 Sections = Callable[[Results, RunFolder], Sequence[Section]]  # returns what the features of a run add
 
@@ -262,7 +250,7 @@ def _render(
     """Render the report's HTML from the results, the overview, the features' sections and further ``values``."""
     placed: dict[str, list[tuple[Section, Markup]]] = defaultdict(list)
     for section in sections:
-        template = _environment().from_string('{% import "parts.html.j2" as parts %}' + section.template)
+        template = jinja_environment().from_string('{% import "parts.html.j2" as parts %}' + section.template)
         content = template.render({"seen": seen, "results": results, **section.values})
         placed[section.place].append((section, Markup(content.rstrip())))  # noqa: S704 (escaped)
     story_leads = leads(values["story"], results)
@@ -291,43 +279,6 @@ def _render(
         command=applied_command(spec),
         **values,
     )
-
-
-def render_page(template: str, title: str, code: ExitCode, **values: Any) -> str:
-    """Fill a template and escape every value. The exit code of the verdict chooses the colour of the page."""
-    tone = _TONES.get(code, "unknown")
-    return _environment().get_template(f"{template}.html.j2").render(values, title=title, tone=tone)
-
-
-@functools.cache
-def _environment() -> jinja2.Environment:
-    environment = jinja2.Environment(
-        loader=jinja2.FileSystemLoader(_TEMPLATES),
-        autoescape=True,
-        undefined=jinja2.StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-        finalize=lambda value: value if isinstance(value, Markup | jinja2.Undefined) else printable(value, _TEXT),
-    )
-    environment.filters["advisory_title"] = title_of
-    environment.filters["brief"] = lambda value: printable(value, BRIEF)
-    environment.filters.update(link_bugs=link_bugs, with_bug_links=with_bug_links)
-    environment.globals.update(
-        CLAIMS=CLAIMS,
-        count=count,
-        duration=duration,
-        edge_class=lambda label: f"edge-{label}" if label in ("ww", "wr", "rw") else "edge-order",
-        instant=instant,
-        length=length,
-        listed=listed,
-        own_reports=own_reports,
-        period=period,
-        probe_sentences=probe_sentences,
-        fault_wording=fault_wording,
-        model_table=model_table,
-        wording=wording,
-    )
-    return environment
 
 
 def _notes(spec: Mapping[str, Any], results: Results, seen: Overview, *, story_leads: bool) -> list[tuple[str, str]]:

@@ -24,10 +24,10 @@ from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.outcomes.gate import gates_below
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.reports.explorer.embed import inline_script
-from quorumquake.reports.html import render_page
 from quorumquake.reports.index_campaigns import apply_gates, fuzz_row
 from quorumquake.reports.index_rows import VERDICTS, IndexRow, read_for_index, run_row
 from quorumquake.reports.many_runs import losses_words
+from quorumquake.reports.render import render_page
 from quorumquake.reports.run_facts import DATE, merged_facts
 
 INDEX: Final = "index.html"

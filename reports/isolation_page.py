@@ -17,7 +17,7 @@ from quorumquake.harness.outcomes.isolation import (
     PredicateRow,
     Survey,
 )
-from quorumquake.reports.html import render_page
+from quorumquake.reports.render import render_page
 from quorumquake.reports.text_page import Page
 
 _CAVEAT: Final = "A longer test may find rarer anomalies."

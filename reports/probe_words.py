@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.stalls.checker import NAME as PROGRESS
-from quorumquake.checkers.stalls.checker import UNJUDGED
+from quorumquake.checkers.stalls.checker import PROBING, UNJUDGED
 from quorumquake.harness.core.text import count, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.records.results import Results
-
-PROBING: Final = (PROGRESS, "settling")  # checkers
 
 
 def probe_sentences(results: Results) -> list[str]:

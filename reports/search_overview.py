@@ -20,10 +20,10 @@ from quorumquake.harness.outcomes.trial import RunOutcome, verdict_of
 from quorumquake.harness.records.results import AcceptedAnomaly
 from quorumquake.reports.changed_lines import changed_section
 from quorumquake.reports.console import say
-from quorumquake.reports.html import render_page
 from quorumquake.reports.index import INDEX, find_runs, write_index
 from quorumquake.reports.index_rows import IndexRow
 from quorumquake.reports.proofs import anchor_of
+from quorumquake.reports.render import render_page
 from quorumquake.reports.search_progress import progress_section
 
 

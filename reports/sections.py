@@ -19,13 +19,13 @@ from quorumquake.reports.fault_wording import fault_names
 from quorumquake.reports.leaders import LeaderMove, Term, leader_moves, leader_terms, leaders_words
 from quorumquake.reports.operations import OpView, views
 from quorumquake.reports.plots import balance_figure, leader_figure, performance_figure
+from quorumquake.reports.render import BRIEF
 from quorumquake.reports.statistics import Frame, Overview, balances, begin_of_epoch, completed
 
 _OUTAGES: Final = 20
 _MOVES: Final = 60  # changes of leaders
 _ERRORS_READ: Final = 20_000
 _ERRORS: Final = 12  # kinds of errors
-BRIEF: Final = 220  # characters of a value in a table
 _STEPS: Final = 300
 
 Step = tuple[int, str, str, str]  # the time in ns, who, what happened, the faults in force

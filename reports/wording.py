@@ -21,6 +21,7 @@ from quorumquake.checkers.library.blame import EXCUSED
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.checkers.run.server_exits import SERVERS
+from quorumquake.checkers.stalls.checker import PROBING
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.op import CommitMode, ServedAs
 from quorumquake.harness.core.text import count, either, listed, lower_first, printable, upper_first
@@ -34,7 +35,6 @@ from quorumquake.reports.advisory import reported_words
 from quorumquake.reports.blame import culprit_words, origin_words
 from quorumquake.reports.known import known_labels, recognition_words
 from quorumquake.reports.leading import leading
-from quorumquake.reports.probe_words import PROBING
 from quorumquake.reports.statistics import Overview
 
 _NAME: Final = 60  # characters of a name from outside

@@ -42,6 +42,7 @@ from quorumquake.harness.records.stalls.probes import (
 )
 
 NAME: Final = "progress"
+PROBING: Final = (NAME, "settling")  # the checkers that judge probes
 DIVERGED: Final = "diverged-records"
 UNJUDGED: Final = "unjudged"  # in the details: the probes of the first look that have no verdict
 _OF_LIBRARY: Final = "stalled-library"

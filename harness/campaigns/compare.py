@@ -38,9 +38,10 @@ from quorumquake.nemesis.registry import ALL, FAULTS, expand, names_of
 from quorumquake.reports.advisory import title_of
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
 from quorumquake.reports.console import as_json, show
+from quorumquake.reports.measures import measure, measure_writes, recoveries
 from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
 from quorumquake.reports.run_facts import merged_facts, run_facts
-from quorumquake.reports.statistics import measure, measure_writes, overview, recoveries
+from quorumquake.reports.statistics import overview
 from quorumquake.reports.upgrade import steps_in
 from quorumquake.workloads.parts.registry import harmless_options, workload_class
 

@@ -31,10 +31,11 @@ from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import Plan, plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import judge
+from quorumquake.reports.measures import measure, measure_lag, measure_writes
 from quorumquake.reports.release_bugs import builds_of, named_bugs_line
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.run_warnings import warnings_of
-from quorumquake.reports.statistics import measure, measure_lag, measure_writes, overview
+from quorumquake.reports.statistics import overview
 from quorumquake.reports.wording import first_finding, headline, incident_summary, incident_words, summary
 
 INTERRUPTED_OUTCOME: Final = RunOutcome(

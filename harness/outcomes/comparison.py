@@ -15,6 +15,7 @@ from quorumquake.harness.outcomes.change import (
 from quorumquake.harness.outcomes.lockstep import LockstepSearches
 from quorumquake.harness.outcomes.upgrade_costs import NodeCost
 from quorumquake.harness.records.release_bugs import KnownBug
+from quorumquake.reports.measures import WRITES_DOWN
 
 ERROR: Final = 0.01  # probability that a comparison of equal releases shows a difference
 SEEDS: Final = 8  # on each side, enough for the intervals of 64 numbers; docs/how-to/releases.md names it
@@ -24,7 +25,6 @@ SAME: Final = "no difference"
 TOO_FEW: Final = "too few seeds"
 AFTER: Final = "recovery after "  # precedes the kind of fault in the name of a measure
 THROUGHPUT: Final = "throughput"
-WRITES_DOWN: Final = "write-outage"
 LABELS: Final = {  # of the measures, in this order; the recoveries follow
     "p50": "latency p50",
     "p95": "latency p95",

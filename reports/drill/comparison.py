@@ -21,7 +21,7 @@ from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, ali
 from quorumquake.reports.drill.lines import title_of
 from quorumquake.reports.drill.table import HEADS
 from quorumquake.reports.first_screen import fit
-from quorumquake.reports.html import render_page
+from quorumquake.reports.render import render_page
 from quorumquake.reports.text_page import Page
 
 _ALL_FIGURES: Final = 2  # with more failures than this, the terminal leaves out some figures

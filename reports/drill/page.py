@@ -12,7 +12,7 @@ from quorumquake.reports.drill.detail import report_address
 from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
 from quorumquake.reports.drill.lines import general_remarks, load_words
 from quorumquake.reports.drill.table import shown_table
-from quorumquake.reports.html import render_page
+from quorumquake.reports.render import render_page
 
 
 def write_drill_page(result: DrillResult, path: Path) -> None:
