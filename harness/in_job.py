@@ -22,7 +22,7 @@ from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run_here
 from quorumquake.harness.system.signals import handle_signals
 from quorumquake.harness.system.version import own_version
-from quorumquake.reports.progress import LiveLine
+from quorumquake.reports.terminal.progress import LiveLine
 
 KEPT_S: Final = 3600  # if the machine that has started the Job is gone
 

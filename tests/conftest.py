@@ -18,7 +18,7 @@ from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge_run
 from quorumquake.harness.system.signals import STOPPING
-from quorumquake.reports.plots import NO_FIGURES
+from quorumquake.reports.figures.plots import NO_FIGURES
 
 pytest_plugins = [
     "tests.support.beds",

@@ -21,17 +21,17 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import write_whole
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import plan_run, used_client
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.slot import Slot
-from quorumquake.reports.ci_output import annotate_github, junit
-from quorumquake.reports.console import as_json, say, say_notes, show
+from quorumquake.reports.campaigns.ci_output import annotate_github, junit
+from quorumquake.reports.campaigns.live_runs import LiveRuns
+from quorumquake.reports.campaigns.many_runs import runs_text
+from quorumquake.reports.campaigns.screen import runs_screen
+from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.drill.screen import drill_screen
-from quorumquake.reports.live_runs import LiveRuns
-from quorumquake.reports.many_runs import runs_text
-from quorumquake.reports.runs_screen import runs_screen
-from quorumquake.reports.wording import tested_cluster
+from quorumquake.reports.terminal.console import as_json, say, say_notes, show
+from quorumquake.reports.words.verdicts import tested_cluster
 
 OnEnd = Callable[[str, RunOutcome], None]
 

@@ -26,23 +26,23 @@ from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
-from quorumquake.harness.outcomes.comparison import AFTER, ComparedRun, Comparison, Side, UpgradeRuns
-from quorumquake.harness.outcomes.differences import compare_sides
-from quorumquake.harness.outcomes.drill import DRILL_RESULT
-from quorumquake.harness.outcomes.trial import verdict_of
-from quorumquake.harness.outcomes.upgrade_costs import costs_of
 from quorumquake.harness.records.release_bugs import Build, only_in
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.stored import check_of, judge_run
 from quorumquake.nemesis.registry import ALL, FAULTS, expand, names_of
-from quorumquake.reports.advisory import title_of
-from quorumquake.reports.comparison_page import comparison_text, render_comparison
-from quorumquake.reports.console import as_json, show
-from quorumquake.reports.measures import measure, measure_writes, recoveries
-from quorumquake.reports.release_bugs import KNOWN_BUGS, bugs_line, builds_of
-from quorumquake.reports.run_facts import merged_facts, run_facts
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.upgrade import steps_in
+from quorumquake.reports.campaigns.trial import verdict_of
+from quorumquake.reports.compare.differences import compare_sides
+from quorumquake.reports.compare.result import AFTER, ComparedRun, Comparison, Side, UpgradeRuns
+from quorumquake.reports.compare.upgrade_costs import costs_of
+from quorumquake.reports.compare.views import comparison_text, render_comparison
+from quorumquake.reports.drill.result import DRILL_RESULT
+from quorumquake.reports.statistics.measures import measure, measure_writes, recoveries
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.terminal.console import as_json, show
+from quorumquake.reports.upgrade.words import steps_in
+from quorumquake.reports.words.advisory import title_of
+from quorumquake.reports.words.release_bugs import KNOWN_BUGS, bugs_line, builds_of
+from quorumquake.reports.words.run_facts import merged_facts, run_facts
 from quorumquake.workloads.parts.registry import harmless_options, workload_class
 
 Known = Sequence[KnownAnomaly] | None  # what is accepted; None: what each run accepted

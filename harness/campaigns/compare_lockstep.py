@@ -10,8 +10,8 @@ from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, read_tally
 from quorumquake.harness.config.options import SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.lockstep import LockstepSearches, merge_searches
+from quorumquake.reports.compare.lockstep import LockstepSearches, merge_searches
+from quorumquake.reports.fuzz.result import FuzzResult
 
 
 def read_lockstep(

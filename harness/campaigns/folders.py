@@ -24,17 +24,17 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
-from quorumquake.harness.outcomes.crash import as_in_a_run
-from quorumquake.harness.outcomes.drill import DRILL_RESULT
-from quorumquake.harness.outcomes.listed import ListedFinding, new_first
-from quorumquake.reports.fuzz import render_fuzz
-from quorumquake.reports.index import folders_with
-from quorumquake.reports.index_campaigns import drill_row, fuzz_row
-from quorumquake.reports.index_rows import IndexRow
-from quorumquake.reports.known import draft_entry
-from quorumquake.reports.rounds import rounds_overview
-from quorumquake.reports.search import search_overview
-from quorumquake.reports.search_overview import SearchOverview
+from quorumquake.reports.campaigns.listed import ListedFinding, new_first
+from quorumquake.reports.drill.result import DRILL_RESULT
+from quorumquake.reports.explore.page import SearchOverview
+from quorumquake.reports.explore.rounds_views import rounds_overview
+from quorumquake.reports.explore.simulated_views import search_overview
+from quorumquake.reports.fuzz.crash import as_in_a_run
+from quorumquake.reports.fuzz.views import render_fuzz
+from quorumquake.reports.index.campaigns import drill_row, fuzz_row
+from quorumquake.reports.index.page import folders_with
+from quorumquake.reports.index.rows import IndexRow
+from quorumquake.reports.words.known import draft_entry
 
 
 def is_of_fuzz(folder: Path) -> bool:

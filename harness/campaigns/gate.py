@@ -30,14 +30,14 @@ from quorumquake.harness.config.option_types import DURATION, SEEDS
 from quorumquake.harness.config.options import KNOWN, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, length
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, added_workloads, plan_run, spec_of, used_client
 from quorumquake.harness.run.shared_options import shared_options
 from quorumquake.harness.stored.options import with_todays_names
 from quorumquake.harness.system.slot import Slot
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.live_runs import LiveRuns
+from quorumquake.reports.campaigns.live_runs import LiveRuns
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.terminal.console import as_json, say, show
 
 _OF_WORKLOADS: Final = ("workload-opt", "model", "fail-fast")  # options that suit only the workloads of the file
 

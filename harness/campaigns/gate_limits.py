@@ -13,10 +13,10 @@ from quorumquake.checkers.run.reads import READ_MEASURES
 from quorumquake.harness.config.option_types import DURATION
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.text import upper_first
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.reach import ROWS, Reach, total_reach
-from quorumquake.reports.measures import BACKUP_LAG, WRITES_DOWN
-from quorumquake.reports.reach import row_name
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.statistics.measures import BACKUP_LAG, WRITES_DOWN
+from quorumquake.reports.words.reach import row_name
 
 MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", WRITES_DOWN, "throughput", BACKUP_LAG)
 _RECOVERY: Final = "recovery"  # a run may have nothing to recover from, so one run of each release must measure it

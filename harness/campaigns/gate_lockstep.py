@@ -18,9 +18,9 @@ from quorumquake.harness.config.options import RUN, SERVERS
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.text import length
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.fuzz.request_steps import BASIC, KINDS
 from quorumquake.harness.run.servers import fields_of_run
+from quorumquake.reports.campaigns.trial import RunOutcome
 
 _KEYS: Final = {
     **{name: RUN[name] for name in ("time-limit", "keyspace")},

@@ -16,10 +16,10 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.gate import GATES, SUFFIX, GateEntry, GateResult
-from quorumquake.harness.outcomes.trial import RunOutcome
-from quorumquake.reports.first_screen import some_of
-from quorumquake.reports.many_runs import outcomes_headline
+from quorumquake.reports.campaigns.many_runs import outcomes_headline
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.gate.result import GATES, SUFFIX, GateEntry, GateResult
+from quorumquake.reports.terminal.first_screen import some_of
 
 
 def dropped_by_budget(gate: GateFile, rounds: Sequence[Mapping[str, RunSpec]], done: int) -> dict[str, RunOutcome]:

@@ -22,9 +22,9 @@ from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME, RunTrial
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.system.slot import Slot
-from quorumquake.reports.live_runs import LiveRuns
+from quorumquake.reports.campaigns.live_runs import LiveRuns
+from quorumquake.reports.campaigns.trial import RunOutcome
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
 

@@ -25,20 +25,20 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count, either, upper_first
 from quorumquake.harness.history.fault_table import nemeses_where
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
-from quorumquake.harness.outcomes.guarantees import NOT_APPLICABLE, NOT_TESTED, GuaranteeRow
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.clusters import make_cluster, why_unsupported
 from quorumquake.harness.run.plan import added_workloads, defaults_of, plan_run, spec_of, used_client
 from quorumquake.harness.run.servers import options_of_topology
 from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.fault import Wording
 from quorumquake.nemesis.registry import ALL, wording_of
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.guarantees import LiveTable, headline, render_guarantees
-from quorumquake.reports.known import known_labels
-from quorumquake.reports.many_runs import effort_facts, known_in, missed_by_all
-from quorumquake.reports.run_facts import merged_facts, run_facts
-from quorumquake.reports.wording import tested_cluster
+from quorumquake.reports.campaigns.many_runs import effort_facts, known_in, missed_by_all
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.guarantees.result import NOT_APPLICABLE, NOT_TESTED, GuaranteeRow
+from quorumquake.reports.guarantees.views import LiveTable, headline, render_guarantees
+from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.words.known import known_labels
+from quorumquake.reports.words.run_facts import merged_facts, run_facts
+from quorumquake.reports.words.verdicts import tested_cluster
 from quorumquake.workloads.parts.registry import APPLICATION, make_workload, mistakes, workload_class
 
 OWN: Final = frozenset({"only", "max-recovery", "format"})  # options that runs do not have

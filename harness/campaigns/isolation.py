@@ -24,16 +24,16 @@ from quorumquake.harness.config.options import RUN
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, require_names, worst_code
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import RunFolder, write_whole
-from quorumquake.harness.outcomes.isolation import CODES, EVIDENCE, LevelRun, Survey, level_row
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.isolation_page import render_survey, survey_text
-from quorumquake.reports.pace import paced_say
-from quorumquake.reports.run_facts import run_facts
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.wording import summary
+from quorumquake.reports.isolation.result import CODES, EVIDENCE, LevelRun, Survey, level_row
+from quorumquake.reports.isolation.views import render_survey, survey_text
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.terminal.pace import paced_say
+from quorumquake.reports.words.run_facts import run_facts
+from quorumquake.reports.words.verdicts import summary
 
 WORKLOADS: Final = ("append", "rw-register")
 RATE: Final = 2_500.0  # transactions per second at most, which limits the time of the checks

@@ -15,7 +15,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageE
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.system.dry_run import is_dry_run
 from quorumquake.harness.system.slot import Slot
-from quorumquake.reports.console import as_json, say, show
+from quorumquake.reports.terminal.console import as_json, say, show
 
 
 def plan_machines(

@@ -14,7 +14,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 from quorumquake.harness.campaigns.processes import is_stopping
 from quorumquake.harness.campaigns.workers import TICK_S, Worker
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError
-from quorumquake.reports.console import say
+from quorumquake.reports.terminal.console import say
 
 R = TypeVar("R")
 

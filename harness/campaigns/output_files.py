@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
-from quorumquake.reports.console import say
+from quorumquake.reports.terminal.console import say
 
 
 def try_writing(write: Callable[[], object], code: ExitCode) -> ExitCode:

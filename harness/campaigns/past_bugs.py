@@ -22,11 +22,11 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.fuzz.steps import Trace
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.scenario import read_scenario
-from quorumquake.reports.live_runs import LiveRuns
+from quorumquake.reports.campaigns.live_runs import LiveRuns
+from quorumquake.reports.campaigns.trial import RunOutcome
 
 SCENARIOS: Final = Path(__file__).parents[2] / "examples" / "tikv-bugs"  # a link in a checkout, a copy in a wheel
 LATE_NS: Final = SECOND  # a fault that begins later than this may miss the faults that it should overlap

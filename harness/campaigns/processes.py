@@ -29,7 +29,7 @@ from typing import Any, Final, TypeVar
 from quorumquake.harness.system.children import Child, Frames, frame
 from quorumquake.harness.system.signals import STOPPING, handle_signals
 from quorumquake.harness.system.slot import InSlot, Slot
-from quorumquake.reports.console import say
+from quorumquake.reports.terminal.console import say
 
 R = TypeVar("R")
 

@@ -18,12 +18,12 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.config.output_kinds import SCENARIO
 from quorumquake.harness.core.errors import ExitCode, require_names, worst_code
 from quorumquake.harness.core.text import count
-from quorumquake.harness.outcomes.selftest import PlantedBugRow
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import Scenario, write_scenario
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.pace import paced_say
-from quorumquake.reports.selftest import selftest_text, write_table
+from quorumquake.reports.selftest.result import PlantedBugRow
+from quorumquake.reports.selftest.views import selftest_text, write_table
+from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.terminal.pace import paced_say
 
 MOST_RUNS: Final = 100
 

@@ -18,15 +18,15 @@ from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import read_regular, write_whole
-from quorumquake.harness.outcomes.simulated import SearchFinding, SearchSummary
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.clusters import make_cluster, why_unsupported
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.pace import paced_say
-from quorumquake.reports.search import soak_screen
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.explore.simulated import SearchFinding, SearchSummary
+from quorumquake.reports.explore.simulated_views import soak_screen
+from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.terminal.pace import paced_say
 from quorumquake.workloads.parts.registry import WORKLOADS
 
 _SAY_EVERY: Final = 100  # runs

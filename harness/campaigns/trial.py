@@ -25,18 +25,18 @@ from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
-from quorumquake.harness.outcomes.trial import Effort, RunOutcome
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import Plan, plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.harness.run.stored import judge
-from quorumquake.reports.measures import measure, measure_lag, measure_writes
-from quorumquake.reports.release_bugs import builds_of, named_bugs_line
-from quorumquake.reports.run_facts import run_facts
-from quorumquake.reports.run_warnings import warnings_of
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.wording import first_finding, headline, incident_summary, incident_words, summary
+from quorumquake.reports.campaigns.trial import Effort, RunOutcome
+from quorumquake.reports.run.warnings import warnings_of
+from quorumquake.reports.statistics.measures import measure, measure_lag, measure_writes
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.words.release_bugs import builds_of, named_bugs_line
+from quorumquake.reports.words.run_facts import run_facts
+from quorumquake.reports.words.verdicts import first_finding, headline, incident_summary, incident_words, summary
 
 INTERRUPTED_OUTCOME: Final = RunOutcome(
     ExitCode.INTERRUPTED, "", "The run did not end", "The run was interrupted before its end."

@@ -17,7 +17,7 @@ from quorumquake.harness.core.panics import SIGNATURE, panic_signature
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.wording import leading_first, note_of
+from quorumquake.reports.words.verdicts import leading_first, note_of
 
 WRONG_DATA: Final = "wrong data"
 # The checkers whose anomalies are not about the data that TiKV gave to the clients.

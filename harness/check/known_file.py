@@ -17,8 +17,8 @@ from quorumquake.harness.core.errors import UsageError, require_names, similar_n
 from quorumquake.harness.core.known import KnownAnomaly, contains, without_numbers
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.known import draft_entry
-from quorumquake.reports.wording import describe_anomaly, split_explanation
+from quorumquake.reports.words.known import draft_entry
+from quorumquake.reports.words.verdicts import describe_anomaly, split_explanation
 
 _KEYS: Final = {
     "anomaly": 'the name of the anomaly, such as "server-crash"',

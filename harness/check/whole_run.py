@@ -30,7 +30,7 @@ from quorumquake.harness.history.run_folder import RunFolder, read_regular
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.tested_system import system_of
-from quorumquake.reports.epoch_words import EPOCHS
+from quorumquake.reports.epochs.words import EPOCHS
 from quorumquake.workloads.parts.epochs import InEpochs
 
 SLOWED: Final = "slowed.json"  # beside the epochs: for how many ns the load was slowed down

@@ -37,13 +37,13 @@ from quorumquake.reports.bug_report.known_bugs import known_advice
 from quorumquake.reports.bug_report.markdown import IssueFacts, issue_text
 from quorumquake.reports.bug_report.program import program_anomaly, program_facts, program_tracker
 from quorumquake.reports.bug_report.trackers import TIKV, Tracker, tracker_of
-from quorumquake.reports.console import say
-from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
-from quorumquake.reports.index import find_runs
-from quorumquake.reports.run_facts import store_versions
-from quorumquake.reports.story.build import build_story
+from quorumquake.reports.epochs.words import REPORTED, invalid_epochs
+from quorumquake.reports.index.page import find_runs
+from quorumquake.reports.run.story import build_story
 from quorumquake.reports.story.model import Story
-from quorumquake.reports.wording import leading_anomaly
+from quorumquake.reports.terminal.console import say
+from quorumquake.reports.words.run_facts import store_versions
+from quorumquake.reports.words.verdicts import leading_anomaly
 
 ISSUE: Final = "bug-report.md"
 _NOT_REAL: Final = "a bug report is for a run on a real TiKV, not on the simulation, SQL or a service"

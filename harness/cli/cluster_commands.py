@@ -30,8 +30,8 @@ from quorumquake.harness.history.run_folder import Journal, RunFolder, open_entr
 from quorumquake.harness.run.servers import servers_of
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.nemesis.journal_healing import heal_from_journal
-from quorumquake.reports.console import as_json, say, say_notes, show
-from quorumquake.reports.pace import paced_say
+from quorumquake.reports.terminal.console import as_json, say, say_notes, show
+from quorumquake.reports.terminal.pace import paced_say
 
 
 def up(name: str, typed: dict[str, Any], config: Path | None) -> ExitCode:

@@ -51,8 +51,6 @@ from quorumquake.harness.features.catalogue import FEATURES, options_that_fail
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
-from quorumquake.harness.outcomes.drill import DRILL_RESULT, is_drill_folder
-from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.terms import Terms
@@ -65,10 +63,12 @@ from quorumquake.harness.run.shared_options import BESIDE_A_CLUSTER, SHARED, sha
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES, SETS
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.html import write_epoch_report, write_file_report
-from quorumquake.reports.index import find_runs, folders_with, has_rows, write_index
-from quorumquake.reports.pace import paced_say
+from quorumquake.reports.campaigns.trial import verdict_of
+from quorumquake.reports.drill.result import DRILL_RESULT, is_drill_folder
+from quorumquake.reports.index.page import find_runs, folders_with, has_rows, write_index
+from quorumquake.reports.run.html import write_epoch_report, write_file_report
+from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.terminal.pace import paced_say
 from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, summary
 
 _DRILLS: Final = "campaigns.drill.folder"

@@ -24,7 +24,7 @@ from quorumquake.harness.config.options import ACCESS, SERVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.harness.system.memory import amount
-from quorumquake.reports.console import as_json, show
+from quorumquake.reports.terminal.console import as_json, show
 
 if TYPE_CHECKING:
     from quorumquake.cluster.api import Capability

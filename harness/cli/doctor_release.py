@@ -17,7 +17,7 @@ from quorumquake.harness.config.image_names import split_image
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.records.release_bugs import Build, Server
 from quorumquake.harness.records.shipped import numbers_of
-from quorumquake.reports.release_bugs import KNOWN_BUGS, build_in, described_builds, named_bugs_line
+from quorumquake.reports.words.release_bugs import KNOWN_BUGS, build_in, described_builds, named_bugs_line
 
 
 def bugs_of_cluster(facts: Mapping[str, Any]) -> Iterator[Diagnosis]:

@@ -24,7 +24,7 @@ from quorumquake.harness.history.convert import convert_run
 from quorumquake.harness.history.epoch_folder import long_run_at, open_history
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.console import say
+from quorumquake.reports.terminal.console import say
 
 
 def check_file(

@@ -42,14 +42,14 @@ from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, lon
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.outcomes.drill import is_drill_folder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
 from quorumquake.harness.system.tuning import keep_freed_memory
-from quorumquake.reports.console import say, show
-from quorumquake.reports.results_json import results_json
-from quorumquake.reports.terminal import file_text
+from quorumquake.reports.drill.result import is_drill_folder
+from quorumquake.reports.run.details import file_text
+from quorumquake.reports.run.results_json import results_json
+from quorumquake.reports.terminal.console import say, show
 
 _DRILLS: Final = "campaigns.drill.checking"
 FILES: Final = "cli.file_commands"  # loaded by name, because it imports the readers of other tools' histories

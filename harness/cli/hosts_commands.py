@@ -21,7 +21,7 @@ from quorumquake.cluster.tikv.pd.api import PdError
 from quorumquake.cluster.tikv.pd.scoped import ScopedPdApi
 from quorumquake.cluster.tikv.pd.url import parse_pd_url
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
-from quorumquake.reports.console import say, show
+from quorumquake.reports.terminal.console import say, show
 
 NodeFinding = tuple[str, Literal["ok", "missing", "wrong"], str]
 

@@ -31,15 +31,15 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.terms import Terms
 from quorumquake.harness.run.stored import check_of, check_under, saved_terms, write_report
-from quorumquake.reports.console import say
-from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
-from quorumquake.reports.leaders import read_leaders
-from quorumquake.reports.pace import Pace
-from quorumquake.reports.results_json import results_json
-from quorumquake.reports.run_screen import run_screen
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.story.build import build_story
-from quorumquake.reports.terminal import run_text
+from quorumquake.reports.epochs.words import REPORTED, invalid_epochs
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.run.results_json import results_json
+from quorumquake.reports.run.screen import run_screen
+from quorumquake.reports.run.story import build_story
+from quorumquake.reports.servers.leaders import read_leaders
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.terminal.console import say
+from quorumquake.reports.terminal.pace import Pace
 
 _CHANGED: Final = "The history has changed since the run recorded it."
 
@@ -122,7 +122,7 @@ def warning_on_history(stored: Results, history: History) -> str:
 
 def report_epochs(folder: RunFolder) -> None:
     """Write a report for each of the first epochs that have an anomaly. The run's report links to them."""
-    from quorumquake.reports.html import write_epoch_report  # noqa: PLC0415 (slow, and few checks need it)
+    from quorumquake.reports.run.html import write_epoch_report  # noqa: PLC0415 (slow, and few checks need it)
 
     for number in invalid_epochs(read_results(folder))[:REPORTED]:
         epoch = EpochFolder(folder, number)

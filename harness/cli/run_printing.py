@@ -21,10 +21,10 @@ from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
 from quorumquake.harness.run.stored import features_of
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.first_screen import some_of
-from quorumquake.reports.progress import LiveLine
-from quorumquake.reports.wording import left_out_words, planned_faults, tested_cluster
+from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.terminal.first_screen import some_of
+from quorumquake.reports.terminal.progress import LiveLine
+from quorumquake.reports.words.verdicts import left_out_words, planned_faults, tested_cluster
 from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_of
 
 

@@ -420,7 +420,7 @@ class Section(msgspec.Struct, frozen=True):
         name: its anchor.
         title: its heading.
         gist: the words beside the heading.
-        template: its content in Jinja, which escapes every value. ``parts`` has the macros of ``parts.html.j2``.
+        template: its content in Jinja, which escapes every value. ``parts`` has the macros of ``pages/parts.html.j2``.
         values: the variables of the template, besides ``seen``, the overview of the run.
         place: where it stands among the other folded parts.
         is_open: whether it is unfolded at first.

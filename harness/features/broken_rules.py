@@ -25,7 +25,7 @@ from quorumquake.harness.history.run_folder import MESSAGES, RunFolder
 from quorumquake.harness.recorded_check import AdvisoryCheck, Weight
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.rules import RULE_CHECKER
-from quorumquake.reports.rules import rule_sections
+from quorumquake.reports.rules.section import rule_sections
 
 # The client chooses the commit timestamp and decides which keys commit, and TiKV trusts it.
 _NEED_SOUND_CLIENT: Final = ("one-commit-ts", "primary-decides", "safe-ts")

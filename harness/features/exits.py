@@ -18,7 +18,7 @@ from quorumquake.harness.feature import BackgroundTask, CheckCase, Feature, Run
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import START_S, ServerExit, equal_failures, read_exits
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.wording import describe_equal, exits_in
+from quorumquake.reports.words.verdicts import describe_equal, exits_in
 
 EVERY_S: Final = 1.0
 _SECTION: Final = """\

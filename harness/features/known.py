@@ -15,9 +15,9 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
 from quorumquake.harness.feature import CheckCase, Feature, Settings
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.known import entries_of
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.release_bugs import bugs_section, builds_of
+from quorumquake.reports.words.known_matches import entries_of
+from quorumquake.reports.words.release_bugs import bugs_section, builds_of
 
 _SECTION: Final = """\
 {% for entry in known %}

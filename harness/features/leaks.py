@@ -142,6 +142,6 @@ class LeakWatch(AdvisoryCheck):
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
-        from quorumquake.reports.leaks import leak_sections  # noqa: PLC0415 (slow, and a check does not need it)
+        from quorumquake.reports.leaks.section import leak_sections  # noqa: PLC0415 (slow, and a check does not need it)
 
         return leak_sections(results, folder)

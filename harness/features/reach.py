@@ -20,7 +20,7 @@ from quorumquake.harness.history.run_folder import RunFolder, read_json
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.reach import ELECTIONS, MERGES, SPLITS, Reach
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.reach import reach_section
+from quorumquake.reports.words.reach import reach_section
 
 _SECTION: Final = """\
 {{ parts.table(["event", "times", "meaning"], rows) }}

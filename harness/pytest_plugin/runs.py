@@ -11,15 +11,15 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.history import History
-from quorumquake.harness.outcomes.known import KnownEntry, entries_of
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
-from quorumquake.reports.console import as_json
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.story.build import build_story
-from quorumquake.reports.terminal import run_text
-from quorumquake.reports.wording import leading_anomaly
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.run.story import build_story
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.terminal.console import as_json
+from quorumquake.reports.words.known_matches import KnownEntry, entries_of
+from quorumquake.reports.words.verdicts import leading_anomaly
 
 SHOWN: Final = 8  # operations of an anomaly
 LENGTH: Final = 300  # characters of an operation

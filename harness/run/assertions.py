@@ -10,8 +10,8 @@ from msgspec import UNSET
 
 from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.html import write_file_report
-from quorumquake.reports.terminal import file_text
+from quorumquake.reports.run.details import file_text
+from quorumquake.reports.run.html import write_file_report
 
 
 def assert_valid(

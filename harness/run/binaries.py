@@ -18,7 +18,7 @@ from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.kept_data import IMAGE_OPTIONS
 from quorumquake.harness.run.servers import with_topology_read
-from quorumquake.reports.console import say
+from quorumquake.reports.terminal.console import say
 
 _BINARY_OPTIONS: Final = {"pd": "pd-binary", "tikv": "kv-binary"}
 

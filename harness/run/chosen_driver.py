@@ -12,7 +12,7 @@ from quorumquake.harness.config.options import RUN, RUNNING_CODE, RunOptions
 from quorumquake.harness.core.credentials import REMOVED
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.system.dry_run import is_dry_run
-from quorumquake.reports.console import say
+from quorumquake.reports.terminal.console import say
 
 _remembered_driver: Final = cache(find_driver)
 

@@ -144,7 +144,7 @@ def write_report(
         UsageError: the options or the results of the run are damaged.
         EnvironmentFailure: the report cannot be written.
     """
-    from quorumquake.reports.html import write_run_report  # noqa: PLC0415 (slow, and a check does not need it)
+    from quorumquake.reports.run.html import write_run_report  # noqa: PLC0415 (slow, and a check does not need it)
 
     return write_run_report(
         folder, history, sections_of(FEATURES), trace_url=trace_url, warning=warning, results=results

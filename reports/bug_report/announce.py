@@ -13,9 +13,9 @@ from typing import Final
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.text import printable
-from quorumquake.harness.outcomes.listed import ListedFinding
 from quorumquake.reports.bug_report.markdown import IssueFacts
-from quorumquake.reports.console import say, show
+from quorumquake.reports.campaigns.listed import ListedFinding
+from quorumquake.reports.terminal.console import say, show
 
 _SENTENCE: Final = 600  # characters
 

@@ -22,11 +22,11 @@ from quorumquake.harness.core.op import NEMESIS
 from quorumquake.harness.core.record import BinaryRecord, Record
 from quorumquake.harness.history.epoch_folder import COMMON, EpochFolder
 from quorumquake.harness.history.run_folder import REQUESTS, SCENARIO, RunFolder, read_regular
-from quorumquake.harness.outcomes.real_shrink import SHRUNK
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.stored.formats import Content
 from quorumquake.harness.stored.spec import SPEC_FILE
 from quorumquake.reports.bug_report.redaction import without_cluster_details
+from quorumquake.reports.shrink.result import SHRUNK
 
 SHRUNK_SCENARIO: Final = "shrunk.toml"
 

@@ -11,16 +11,16 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.run_folder import SCENARIO, read_if_sound
-from quorumquake.harness.outcomes.real_shrink import SHRUNK, ShrinkResult
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.spec import SPEC_FILE, spec_content
 from quorumquake.reports.bug_report.clean_copy import CleanCopy
 from quorumquake.reports.bug_report.known_bugs import known_sentences
 from quorumquake.reports.bug_report.markdown import IssueFacts
 from quorumquake.reports.bug_report.steps import run_notes
-from quorumquake.reports.rules import rule_sentence
-from quorumquake.reports.run_facts import applied_command, run_facts
-from quorumquake.reports.wording import anomaly_counts, describe_anomaly, headline
+from quorumquake.reports.rules.section import rule_sentence
+from quorumquake.reports.shrink.result import SHRUNK, ShrinkResult
+from quorumquake.reports.words.run_facts import applied_command, run_facts
+from quorumquake.reports.words.verdicts import anomaly_counts, describe_anomaly, headline
 
 _RULE_ONLY: Final = "The recorded messages between the stores break that rule. This proves no harm to a client."
 _KINDS: Final = 2  # of faults in a title, at most

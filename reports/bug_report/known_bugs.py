@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.outcomes.known import LONGEST_EXAMPLE
+from quorumquake.reports.words.known_matches import LONGEST_EXAMPLE
 
 
 def known_sentences(anomalies: Iterable[Anomaly]) -> list[str]:

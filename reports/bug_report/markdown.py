@@ -13,14 +13,14 @@ from typing import Final, NamedTuple
 
 from quorumquake.harness.core.broken_rule import BrokenRule
 from quorumquake.harness.core.text import count, instant, printable
-from quorumquake.harness.outcomes.real_shrink import ShrinkResult
 from quorumquake.reports.bug_report.archive import ARCHIVE, PackedRun
 from quorumquake.reports.bug_report.steps import HARNESS
 from quorumquake.reports.bug_report.trackers import TIKV_HEADINGS, Headings, Topic
-from quorumquake.reports.real_shrink import failure_rate_words, variant_words
-from quorumquake.reports.rules import message_lines, rule_heading
+from quorumquake.reports.rules.section import message_lines, rule_heading
+from quorumquake.reports.shrink.result import ShrinkResult
+from quorumquake.reports.shrink.views import failure_rate_words, variant_words
 from quorumquake.reports.story.model import Step, Story, VersionTable
-from quorumquake.reports.text_table import table_lines
+from quorumquake.reports.terminal.text_table import table_lines
 
 ISSUE_BYTES: Final = 65_536  # GitHub counts characters, of which there are no more
 _SMALL: Final = 2_000  # bytes of a block

@@ -15,8 +15,6 @@ from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.credentials import REMOVED, without_secrets
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.bug_report.facts import Servers, expectation, named_lines, setting_lines, title_start
 from quorumquake.reports.bug_report.known_bugs import known_sentences
@@ -24,9 +22,11 @@ from quorumquake.reports.bug_report.markdown import IssueFacts
 from quorumquake.reports.bug_report.redaction import HIDDEN_CRASH
 from quorumquake.reports.bug_report.steps import program_notes
 from quorumquake.reports.bug_report.trackers import TIKV, Tracker, library_tracker, server_tracker
-from quorumquake.reports.fuzz import setting_of, step_table
-from quorumquake.reports.request_table import SAME
-from quorumquake.reports.wording import describe_anomaly
+from quorumquake.reports.fuzz.finding import FuzzFinding
+from quorumquake.reports.fuzz.request_table import SAME
+from quorumquake.reports.fuzz.result import FuzzResult
+from quorumquake.reports.fuzz.views import setting_of, step_table
+from quorumquake.reports.words.verdicts import describe_anomaly
 
 _OF_ACCESS: Final = {f"--{name}": RUN[name].type.metavar for name in CERTIFICATES}
 

@@ -8,7 +8,10 @@ from typing import Final, NamedTuple
 
 from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.history.run_folder import write_whole
-from quorumquake.harness.outcomes.drill import (
+from quorumquake.reports.drill.figures import figure_text, median_text, range_text
+from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, aligned
+from quorumquake.reports.drill.lines import title_of
+from quorumquake.reports.drill.result import (
     COLUMNS,
     ComparedFailure,
     ComparedFigure,
@@ -16,13 +19,10 @@ from quorumquake.harness.outcomes.drill import (
     DrillSide,
     Summary,
 )
-from quorumquake.reports.drill.figures import figure_text, median_text, range_text
-from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, aligned
-from quorumquake.reports.drill.lines import title_of
 from quorumquake.reports.drill.table import HEADS
-from quorumquake.reports.first_screen import fit
-from quorumquake.reports.render import render_page
-from quorumquake.reports.text_page import Page
+from quorumquake.reports.pages.render import render_page
+from quorumquake.reports.terminal.first_screen import fit
+from quorumquake.reports.terminal.text_page import Page
 
 _ALL_FIGURES: Final = 2  # with more failures than this, the terminal leaves out some figures
 _SETTINGS: Final = 6  # on the terminal
@@ -138,7 +138,7 @@ def write_comparison_page(comparison: DrillComparison, path: Path) -> None:
     ]
     title, _, rest = comparison.headline.partition("; ")
     page = render_page(
-        "drill_comparison",
+        "drill/comparison",
         title,
         comparison.code,
         subject="comparison of two drills",

@@ -10,13 +10,13 @@ from markupsafe import Markup
 
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import REPORT
-from quorumquake.harness.outcomes.drill import COLUMNS, Repeat
-from quorumquake.harness.outcomes.drill_summary import summary_of
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.table import Down, Row, Service, Transfers
 from quorumquake.reports.drill.figures import UNKNOWN, bounds, latency, median_text
 from quorumquake.reports.drill.lines import NO_FAILOVER, Line
 from quorumquake.reports.drill.plot import row_plot
+from quorumquake.reports.drill.result import COLUMNS, Repeat
+from quorumquake.reports.drill.summary import summary_of
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from quorumquake.harness.outcomes.drill import COLUMNS, Figure, Summary
+from quorumquake.reports.drill.result import COLUMNS, Figure, Summary
 
 UNKNOWN: Final = "unknown"
 NO_OUTAGE: Final = "none"

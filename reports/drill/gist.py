@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.harness.core.text import count
-from quorumquake.harness.outcomes.drill import Repeat
-from quorumquake.harness.outcomes.drill_summary import known_losses
 from quorumquake.harness.records.drill.table import Down
 from quorumquake.reports.drill.figures import UNKNOWN, seconds
 from quorumquake.reports.drill.lines import NO_FAILOVER, NOT_RUN, Line
+from quorumquake.reports.drill.result import Repeat
+from quorumquake.reports.drill.summary import known_losses
 
 NO_LOSS: Final = "No acknowledged payment was lost."
 

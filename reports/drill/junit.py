@@ -7,8 +7,8 @@ from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import printable
-from quorumquake.harness.outcomes.drill import COLUMNS, DrillResult, FailureSummary, Summary, Unit
-from quorumquake.harness.outcomes.drill_summary import figure_words, rows_of
+from quorumquake.reports.drill.result import COLUMNS, DrillResult, FailureSummary, Summary, Unit
+from quorumquake.reports.drill.summary import figure_words, rows_of
 
 _TEXT: Final = 1_000  # characters of an explanation
 

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.reports.first_screen import COLUMNS, fit
-from quorumquake.reports.text_page import MARGIN, Page
-from quorumquake.reports.text_table import table_lines
+from quorumquake.reports.terminal.first_screen import COLUMNS, fit
+from quorumquake.reports.terminal.text_page import MARGIN, Page
+from quorumquake.reports.terminal.text_table import table_lines
 
 WIDTH: Final = COLUMNS
 _GAPS: Final = (3, 2, 1)

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from typing import Final, Literal
 
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.outcomes.drill import COLUMNS, FailureSummary, Repeat, Summary
-from quorumquake.harness.outcomes.drill_summary import rows_of, summary_of
 from quorumquake.harness.records.drill.table import FAILURES, Row
 from quorumquake.reports.drill.figures import UNKNOWN, median_text, range_text
+from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Repeat, Summary
+from quorumquake.reports.drill.summary import rows_of, summary_of
 
 BASELINE: Final = "baseline"
 NOT_RUN: Final = "not run"

@@ -7,12 +7,12 @@ from pathlib import Path
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import write_whole
-from quorumquake.harness.outcomes.drill import DrillResult
 from quorumquake.reports.drill.detail import report_address
 from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
 from quorumquake.reports.drill.lines import general_remarks, load_words
+from quorumquake.reports.drill.result import DrillResult
 from quorumquake.reports.drill.table import shown_table
-from quorumquake.reports.render import render_page
+from quorumquake.reports.pages.render import render_page
 
 
 def write_drill_page(result: DrillResult, path: Path) -> None:
@@ -34,7 +34,7 @@ def render_drill(result: DrillResult) -> str:
     times = "once" if len(result.repeats) == 1 else f"{len(result.repeats)} times"
     repeats = {"repeats": f"each failure {times}" + (f", in {count(runs, 'run')}" if result.repeats[0].further else "")}
     return render_page(
-        "drill",
+        "drill/page",
         title,
         result.code,
         subject="drill",

@@ -10,7 +10,7 @@ from markupsafe import Markup
 
 from quorumquake.harness.records.drill.disasters import STRICT_STATES
 from quorumquake.harness.records.drill.table import Row
-from quorumquake.reports import plots
+from quorumquake.reports.figures import plots
 
 _WIDTH: Final = 5.0  # inches; it fits a phone, and half a page
 _PER_LETTER: Final = 0.016  # of the width

@@ -8,7 +8,6 @@ from typing import Final
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, listed, printable
-from quorumquake.harness.outcomes.drill import COLUMNS, DrillResult
 from quorumquake.reports.drill.gist import NO_LOSS, loss_sentence, outage_sentence
 from quorumquake.reports.drill.layout import WIDTH, add_entry, add_headline, aligned
 from quorumquake.reports.drill.lines import (
@@ -23,8 +22,9 @@ from quorumquake.reports.drill.lines import (
     measured_runs,
 )
 from quorumquake.reports.drill.reconciliation import RECONCILIATION
-from quorumquake.reports.first_screen import fit
-from quorumquake.reports.text_page import Page
+from quorumquake.reports.drill.result import COLUMNS, DrillResult
+from quorumquake.reports.terminal.first_screen import fit
+from quorumquake.reports.terminal.text_page import Page
 
 SIMULATION: Final = "These seconds are those of a simulation, and say nothing about a real TiKV."
 _HEADS: Final = (

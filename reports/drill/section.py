@@ -6,16 +6,16 @@ from typing import Final
 
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.verdict import code_of
-from quorumquake.harness.outcomes.drill import Repeat
-from quorumquake.harness.outcomes.drill_summary import summarise
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.drill.gist import coverage_sentence, loss_sentence, outage_sentence
+from quorumquake.reports.drill.result import Repeat
+from quorumquake.reports.drill.summary import summarise
 from quorumquake.reports.drill.table import shown_table
 
 _TEMPLATE: Final = """
-{% import "drill_parts.html.j2" as drill %}
-<style>{% include "drill.css" %}</style>
+{% import "drill/parts.html.j2" as drill %}
+<style>{% include "drill/style.css" %}</style>
 {% for remark in remarks %}<div class="note"><b>Note.</b> {{ remark }}</div>{% endfor %}
 {{ drill.table(table) }}
 {{ drill.disasters(table) }}

@@ -1,4 +1,4 @@
-"""The table of a drill on a page, as the macros in ``drill_parts.html.j2`` take it."""
+"""The table of a drill on a page, as the macros in ``drill/parts.html.j2`` take it."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from quorumquake.harness.outcomes.drill import FailureSummary, Repeat
 from quorumquake.harness.records.drill.table import Aftermath, Row
 from quorumquake.reports.drill.detail import Detail, detail_of
 from quorumquake.reports.drill.lines import Line, lines_of, measured_runs
 from quorumquake.reports.drill.reconciliation import RECONCILIATION
+from quorumquake.reports.drill.result import FailureSummary, Repeat
 
 # By the keys of ``COLUMNS``: the heading, the term of the field, and the meaning in plain words.
 HEADS: Final = {

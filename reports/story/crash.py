@@ -12,7 +12,7 @@ from quorumquake.harness.history.fault_table import kind_row
 from quorumquake.harness.history.faults import InjectedFault, in_force
 from quorumquake.harness.history.panic_words import CUT
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.reports.node_logs import NodeLogs
+from quorumquake.reports.servers.node_logs import NodeLogs
 from quorumquake.reports.story.events import region_events, region_lines
 from quorumquake.reports.story.faults import split_faults
 from quorumquake.reports.story.model import Crash, Story

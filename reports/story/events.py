@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from enum import Enum
 from typing import Final, NamedTuple
 
-from quorumquake.reports.node_logs import SEARCHED_TEXT, NodeLogs
+from quorumquake.reports.servers.node_logs import SEARCHED_TEXT, NodeLogs
 from quorumquake.reports.story.model import Step, StoryLine
 
 _REGION: Final = re.compile(r"\[region_id=(\d+)\]")

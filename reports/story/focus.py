@@ -19,8 +19,8 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.operations import views
 from quorumquake.reports.story.model import StoryTxn
+from quorumquake.reports.words.operations import views
 
 _TRANSACTIONS: Final = 4  # of one story
 _CONTEXT: Final = 600  # entries before each of them, in which the writers of its versions are searched

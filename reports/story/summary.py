@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from quorumquake.harness.core.text import upper_first
 from quorumquake.harness.core.verdict import Incident
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.leading import with_leading_first
 from quorumquake.reports.story.model import Story
+from quorumquake.reports.words.leading import with_leading_first
 
 _OBSERVED: Final = 3
 _FAULTS: Final = 2

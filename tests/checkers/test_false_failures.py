@@ -10,7 +10,7 @@ from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.stored import judge
-from quorumquake.reports.wording import headline
+from quorumquake.reports.words.verdicts import headline
 from quorumquake.workloads.parts.registry import make_workload
 
 SAID = {"client_said": {"library": "client-go 1.2.3", "error": "context deadline exceeded"}}

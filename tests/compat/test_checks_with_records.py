@@ -22,7 +22,7 @@ from quorumquake.harness.campaigns.rounds.tally import Round
 from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.outcomes.fuzz import FuzzFinding
+from quorumquake.reports.fuzz.result import FuzzFinding
 from tests.compat.conftest import HERE, call
 from tests.compat.test_resumed_rounds import resumed
 from tests.compat.test_searches_and_evidence import as_json, renamed

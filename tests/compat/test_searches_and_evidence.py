@@ -15,9 +15,9 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.records.fuzz.steps import Program
-from quorumquake.reports.fuzz import render_fuzz
+from quorumquake.reports.fuzz.result import FuzzResult
+from quorumquake.reports.fuzz.views import render_fuzz
 from tests.compat.conftest import call
 
 

@@ -15,14 +15,14 @@ from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.drill import DrillResult
-from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
 from quorumquake.harness.stored.results import RESULTS_FILE
 from quorumquake.harness.stored.spec import spec_content
 from quorumquake.harness.stored.tallies import TALLY_FILE
+from quorumquake.reports.drill.result import DrillResult
+from quorumquake.reports.fuzz.result import FuzzResult
 from tests.compat.conftest import HERE, call
 
 TALLIES = ["61a251f0/search/tally.json", "fb8234cf/tally.json", "da7d94c7/search/tally.json", "36b23853/tally.json"]

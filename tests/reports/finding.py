@@ -17,7 +17,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.history.traced_request import StoreAnswer, TracedRequest
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.story.build import build_story
+from quorumquake.reports.run.story import build_story
 from quorumquake.reports.story.model import Story
 from tests.reports.made import Bank
 from tests.support.request_traces import write_trace

@@ -23,7 +23,7 @@ from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.html import render_report
+from quorumquake.reports.run.html import render_report
 
 ACCOUNTS, BALANCE = 8, 100
 

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.outcomes.drill import DrillResult, Repeat
-from quorumquake.harness.outcomes.drill_summary import summarise
 from quorumquake.harness.records.drill.table import Down, Row, Second, Seconds, Service, Step, Table, Transfers
+from quorumquake.reports.drill.result import DrillResult, Repeat
+from quorumquake.reports.drill.summary import summarise
 
 NO_OUTAGE = Down("none", Seconds(0, 0.4))
 

@@ -24,11 +24,11 @@ from quorumquake.harness.records.stalls.probes import Attempt
 from quorumquake.harness.run import run as whole_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import Finished
-from quorumquake.reports.html import render_report
-from quorumquake.reports.plots import NO_FIGURES
-from quorumquake.reports.run_screen import run_screen
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.story.build import build_story
+from quorumquake.reports.figures.plots import NO_FIGURES
+from quorumquake.reports.run.html import render_report
+from quorumquake.reports.run.screen import run_screen
+from quorumquake.reports.run.story import build_story
+from quorumquake.reports.statistics.overview import overview
 from tests.reports import made
 
 pytestmark = pytest.mark.usefixtures("nonsense")

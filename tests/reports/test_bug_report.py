@@ -11,9 +11,9 @@ from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.credentials import without_secrets
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Region
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.real_shrink import ShrinkResult, TriedVariant
 from quorumquake.reports.bug_report.archive import PackedRun, pack_run
 from quorumquake.reports.bug_report.markdown import ISSUE_BYTES, IssueFacts, issue_text
+from quorumquake.reports.shrink.result import ShrinkResult, TriedVariant
 from quorumquake.reports.story.model import (
     Crash,
     Step,

@@ -14,7 +14,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.reports.bug_report.facts import PROMISES, expectation
 from quorumquake.reports.bug_report.steps import program_notes
-from quorumquake.reports.wording import ANOMALIES
+from quorumquake.reports.words.verdicts import ANOMALIES
 from tests.support.relabelled_runs import edit_json, invalid_run_on_users_cluster
 
 SERVERS = {

@@ -3,10 +3,10 @@
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.outcomes.changed_lines import changed_lines, write_lcov
 from quorumquake.harness.records.changed_code import ChangedCode, CodeFunction, CodeLine, LineCounts
-from quorumquake.reports.changed_lines import add_changed_lines, changed_facts, changed_section
-from quorumquake.reports.first_screen import COLUMNS, FirstScreen
+from quorumquake.reports.explore.changed_lines import changed_lines, write_lcov
+from quorumquake.reports.explore.changed_lines_views import add_changed_lines, changed_facts, changed_section
+from quorumquake.reports.terminal.first_screen import COLUMNS, FirstScreen
 
 PATH = "components/cdc/src/delegate.rs"
 NAMES = [f"Delegate::sink_{letter}" for letter in "abcdef"]

@@ -8,12 +8,12 @@ from quorumquake.checkers.anomalies import rules_out
 from quorumquake.checkers.models import CAUSAL, EVENTUAL, LINEARIZABLE, OF_REGISTERS, SEQUENTIAL
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Anomaly, Verdict
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.results import Reading, Results
-from quorumquake.reports.ci_output import junit
-from quorumquake.reports.many_runs import runs_text
-from quorumquake.reports.terminal import file_text
-from quorumquake.reports.wording import headline
+from quorumquake.reports.campaigns.ci_output import junit
+from quorumquake.reports.campaigns.many_runs import runs_text
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.run.details import file_text
+from quorumquake.reports.words.verdicts import headline
 
 
 def judged(kind, *names, **changes):

@@ -18,13 +18,13 @@ import pytest
 
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.reports.progress import LiveLine
+from quorumquake.reports.terminal.progress import LiveLine
 
 PROGRAM = """
 import sys
 from contextlib import closing
 from quorumquake.harness.core.op import Op
-from quorumquake.reports.progress import LiveLine
+from quorumquake.reports.terminal.progress import LiveLine
 time = 0.0
 def now():
     global time
@@ -73,7 +73,7 @@ def in_terminal(program: str = PROGRAM, columns: int = 120, **environment: str) 
 VERDICT = """
 import sys
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.terminal import file_text
+from quorumquake.reports.run.details import file_text
 if "pipe" not in sys.argv:
     sys.stdout = sys.stderr
 print(file_text("history.edn", Results(valid=False, exit_code=1, warnings=["so many words " * 40])))

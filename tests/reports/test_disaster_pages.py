@@ -24,16 +24,16 @@ from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
-from quorumquake.reports.ci_output import annotate_github, junit
-from quorumquake.reports.explorer.scene import Scene
-from quorumquake.reports.many_runs import runs_text
-from quorumquake.reports.rounds import rounds_overview
-from quorumquake.reports.runs_screen import runs_screen
-from quorumquake.reports.search_progress import progress_section
+from quorumquake.reports.campaigns.ci_output import annotate_github, junit
+from quorumquake.reports.campaigns.many_runs import runs_text
+from quorumquake.reports.campaigns.screen import runs_screen
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.explore.new_states import progress_section
+from quorumquake.reports.explore.rounds_views import rounds_overview
 from quorumquake.reports.story.names import stored_key_name
-from quorumquake.reports.wording import headline
+from quorumquake.reports.timeline.scene import Scene
+from quorumquake.reports.words.verdicts import headline
 from tests.checkers.drill.recorded_runs import Recorded
 
 LOSS = "26 acknowledged transfers worth 1,415 lost, which TiKV permits after this disaster"

@@ -18,16 +18,16 @@ from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.features.drill.failures import TABLE
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
-from quorumquake.harness.outcomes.drill import LimitOutcome
 from quorumquake.harness.records.drill.table import DRILL_CHECKER, Down, Row, Seconds, Step, Transfers
 from quorumquake.harness.records.results import Results
-from quorumquake.reports import plots
 from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
 from quorumquake.reports.drill.figures import bounds, latency, seconds, share
 from quorumquake.reports.drill.page import render_drill
+from quorumquake.reports.drill.result import LimitOutcome
 from quorumquake.reports.drill.screen import drill_screen
 from quorumquake.reports.drill.section import drill_sections
-from quorumquake.reports.html import render_report
+from quorumquake.reports.figures import plots
+from quorumquake.reports.run.html import render_report
 from tests.harness.campaigns.drill_cases import repeat
 from tests.reports.made_drills import every_state, failover, result, row, table
 from tests.support.properties import examples

@@ -13,10 +13,10 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.explorer import payload
-from quorumquake.reports.explorer.embed import build_explorer
-from quorumquake.reports.explorer.lives import RowCertainty, VersionOrdering
-from quorumquake.reports.html import render_report
+from quorumquake.reports.run.html import render_report
+from quorumquake.reports.timeline import payload
+from quorumquake.reports.timeline.embed import build_explorer
+from quorumquake.reports.timeline.lives import RowCertainty, VersionOrdering
 from tests.reports import made
 
 ORDERED, TIED, UNKNOWN, NO_VERSION = RowCertainty

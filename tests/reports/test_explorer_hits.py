@@ -9,8 +9,8 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.traced_request import NO_PROCESS, StoreAnswer, TracedRequest
-from quorumquake.reports.explorer import payload
 from quorumquake.reports.story.model import Story, StoryTxn
+from quorumquake.reports.timeline import payload
 from tests.reports import made
 from tests.reports.test_explorer_data import Data, serial
 from tests.support.request_traces import write_trace

@@ -14,9 +14,9 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.leaders import LeaderChange
 from quorumquake.harness.records.traces import trace_id
-from quorumquake.reports.explorer import payload
-from quorumquake.reports.html import render_report
-from quorumquake.reports.node_logs import NodeLogs
+from quorumquake.reports.run.html import render_report
+from quorumquake.reports.servers.node_logs import NodeLogs
+from quorumquake.reports.timeline import payload
 from tests.reports import made
 from tests.reports.browser import launch, settle, visit
 from tests.reports.test_explorer_data import serial

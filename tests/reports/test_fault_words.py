@@ -7,7 +7,7 @@ from hypothesis import given, settings
 
 from quorumquake.harness.core.op import NEMESIS
 from quorumquake.harness.history.faults import InjectedFault, read_faults
-from quorumquake.reports.fault_wording import measurement_words, plan_words
+from quorumquake.reports.words.faults import measurement_words, plan_words
 from tests.reports.made import SECOND, Bank
 from tests.support.properties import examples
 

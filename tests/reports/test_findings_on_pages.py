@@ -18,17 +18,17 @@ from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
-from quorumquake.harness.outcomes.listed import ListedFinding
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.availability import availability_sections
-from quorumquake.reports.fuzz import fuzz_text, render_fuzz
-from quorumquake.reports.html import render_report
-from quorumquake.reports.index import write_index
-from quorumquake.reports.node_logs import NodeLogs
-from quorumquake.reports.plots import NO_FIGURES
-from quorumquake.reports.search_overview import SearchOverview
-from quorumquake.reports.wording import headline
+from quorumquake.reports.campaigns.listed import ListedFinding
+from quorumquake.reports.explore.page import SearchOverview
+from quorumquake.reports.figures.plots import NO_FIGURES
+from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
+from quorumquake.reports.fuzz.views import fuzz_text, render_fuzz
+from quorumquake.reports.index.page import write_index
+from quorumquake.reports.run.html import render_report
+from quorumquake.reports.servers.node_logs import NodeLogs
+from quorumquake.reports.stalls.section import availability_sections
+from quorumquake.reports.words.verdicts import headline
 from tests.reports import made
 from tests.support.programs import carry_out, program_of
 

@@ -20,17 +20,17 @@ from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.trial import RunOutcome, verdict_counts
 from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
-from quorumquake.reports.console import say_notes
-from quorumquake.reports.first_screen import fit
-from quorumquake.reports.fuzz import fuzz_text
-from quorumquake.reports.html import render_report
-from quorumquake.reports.rounds import rounds_overview, rounds_text
-from quorumquake.reports.run_screen import run_screen
-from quorumquake.reports.runs_screen import runs_screen
-from quorumquake.reports.statistics import Overview
+from quorumquake.reports.campaigns.screen import runs_screen
+from quorumquake.reports.campaigns.trial import RunOutcome, verdict_counts
+from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
+from quorumquake.reports.fuzz.views import fuzz_text
+from quorumquake.reports.run.html import render_report
+from quorumquake.reports.run.screen import run_screen
+from quorumquake.reports.statistics.overview import Overview
+from quorumquake.reports.terminal.console import say_notes
+from quorumquake.reports.terminal.first_screen import fit
 from tests.support.forked import quorumquake
 
 COMPAT = Path(__file__).parents[1] / "compat"

@@ -16,9 +16,9 @@ from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
 from quorumquake.harness.history.history import History
-from quorumquake.reports.fault_wording import outage_faults
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.terminal import run_text
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.words.faults import outage_faults
 from tests.reports import made
 from tests.support.properties import examples
 

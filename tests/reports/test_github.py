@@ -5,8 +5,8 @@ import re
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.outcomes.trial import RunOutcome
-from quorumquake.reports.ci_output import annotate_github
+from quorumquake.reports.campaigns.ci_output import annotate_github
+from quorumquake.reports.campaigns.trial import RunOutcome
 
 CODES = [ExitCode.UNKNOWN, ExitCode.ENVIRONMENT, ExitCode.VALID, ExitCode.ANOMALY]
 

@@ -18,13 +18,13 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.stored import write_report
-from quorumquake.reports import node_logs as log_windows
-from quorumquake.reports.html import render_report
-from quorumquake.reports.plots import NO_FIGURES
-from quorumquake.reports.run_facts import run_facts
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.terminal import run_text
-from quorumquake.reports.wording import leading_anomaly
+from quorumquake.reports.figures.plots import NO_FIGURES
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.run.html import render_report
+from quorumquake.reports.servers import node_logs as log_windows
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.words.run_facts import run_facts
+from quorumquake.reports.words.verdicts import leading_anomaly
 from tests.harness.check.test_foreign_indices import BROKEN, edn, odd
 from tests.reports import made
 
@@ -192,7 +192,7 @@ def test_a_folder_without_spec_and_results_has_a_report(tmp_path: Path, bank_his
 
 @pytest.mark.long
 def test_the_page_stays_small_for_a_long_history(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorumquake.reports.explorer.payload.OPERATIONS", 2_000)  # the timeline has its own limit
+    monkeypatch.setattr("quorumquake.reports.timeline.payload.OPERATIONS", 2_000)  # the timeline has its own limit
     bank = made.bank_run(seconds=604, step=6 * MS)
     history = History.from_ops(bank.ops(), BANK_ENCODER)
     assert history.n >= 200_000

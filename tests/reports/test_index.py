@@ -13,7 +13,7 @@ from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.index import find_runs, write_index
+from quorumquake.reports.index.page import find_runs, write_index
 from tests.reports import made
 
 

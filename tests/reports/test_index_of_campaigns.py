@@ -12,9 +12,9 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.gate import GATES, SUFFIX, GateEntry, GateResult
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.plots import NO_FIGURES
+from quorumquake.reports.figures.plots import NO_FIGURES
+from quorumquake.reports.gate.result import GATES, SUFFIX, GateEntry, GateResult
 from tests.reports import made, made_drills
 
 VALID = Results(stage="judged", valid=True, exit_code=0)

@@ -11,8 +11,8 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault, in_force
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.leaders import LeaderChange, changes
-from quorumquake.reports.leaders import Term, leader_moves, leader_terms, leaders_words, read_leaders
-from quorumquake.reports.plots import leader_figure
+from quorumquake.reports.figures.plots import leader_figure
+from quorumquake.reports.servers.leaders import Term, leader_moves, leader_terms, leaders_words, read_leaders
 from tests.support.properties import examples
 
 LOOKS = st.lists(

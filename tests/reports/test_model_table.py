@@ -7,9 +7,9 @@ import pytest
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.models import EVENTUAL, LINEARIZABLE, OF_REGISTERS, SERIALIZABLE, TRANSACTIONAL, stronger
 from quorumquake.harness.history.history import History
-from quorumquake.reports.model_table import as_text, boundary_words, sql_levels, transaction_rows
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.terminal import run_text
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.words.model_table import as_text, boundary_words, sql_levels, transaction_rows
 from tests.reports import made
 
 SI = "strong-snapshot-isolation"

@@ -15,8 +15,8 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.reports import node_logs
-from quorumquake.reports.node_logs import NodeLogs
+from quorumquake.reports.servers import node_logs
+from quorumquake.reports.servers.node_logs import NodeLogs
 from tests.reports import made
 from tests.support.properties import examples
 

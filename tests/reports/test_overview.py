@@ -11,7 +11,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
-from quorumquake.reports.statistics import Overview, overview
+from quorumquake.reports.statistics.overview import Overview, overview
 from tests.support.properties import examples
 
 

@@ -8,12 +8,12 @@ import pytest
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.outcomes.simulated import SearchSummary
-from quorumquake.harness.outcomes.trial import RunOutcome
-from quorumquake.reports.live_runs import LiveRuns
-from quorumquake.reports.pace import paced_say
-from quorumquake.reports.progress import LiveLine
-from quorumquake.reports.search import LiveSearch
+from quorumquake.reports.campaigns.live_runs import LiveRuns
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.explore.simulated import SearchSummary
+from quorumquake.reports.explore.simulated_views import LiveSearch
+from quorumquake.reports.terminal.pace import paced_say
+from quorumquake.reports.terminal.progress import LiveLine
 
 VALID = RunOutcome(ExitCode.VALID, "", "", "")
 

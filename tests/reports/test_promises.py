@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from quorumquake.harness.outcomes.guarantees import GuaranteeRow
-from quorumquake.reports.guarantees import LiveTable, headline, render_guarantees
+from quorumquake.reports.guarantees.result import GuaranteeRow
+from quorumquake.reports.guarantees.views import LiveTable, headline, render_guarantees
 
 FEW = "48 successful operations in the main phase, at least 81 required. 48 of 212 operations succeeded."
 CLIENT = "The client tikv-client can only read from leaders; add --client client-go."

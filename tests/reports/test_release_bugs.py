@@ -8,14 +8,14 @@ import pytest
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.trial import Effort, RunOutcome
 from quorumquake.harness.records.release_bugs import Build, bug_list
-from quorumquake.reports.ci_output import annotate_github
-from quorumquake.reports.first_screen import COLUMNS
-from quorumquake.reports.many_runs import runs_text
-from quorumquake.reports.release_bugs import bugs_line, builds_of, named_bugs_line
-from quorumquake.reports.runs_screen import runs_screen
-from quorumquake.reports.text_page import MARGIN
+from quorumquake.reports.campaigns.ci_output import annotate_github
+from quorumquake.reports.campaigns.many_runs import runs_text
+from quorumquake.reports.campaigns.screen import runs_screen
+from quorumquake.reports.campaigns.trial import Effort, RunOutcome
+from quorumquake.reports.terminal.first_screen import COLUMNS
+from quorumquake.reports.terminal.text_page import MARGIN
+from quorumquake.reports.words.release_bugs import bugs_line, builds_of, named_bugs_line
 from tests.support.forked import quorumquake
 
 VALID = Path(__file__).parents[1] / "compat/runs/c967d5a/bank/20261226T000000Z-seed718083286"

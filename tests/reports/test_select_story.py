@@ -8,9 +8,9 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
-from quorumquake.reports.node_logs import NodeLogs
+from quorumquake.reports.servers.node_logs import NodeLogs
 from quorumquake.reports.story.model import Story
-from quorumquake.reports.story.selects import add_select
+from quorumquake.reports.table.story import add_select
 
 STARTED = '["Welcome to TiKV"]'
 

@@ -12,7 +12,7 @@ import pytest
 
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.run.plan import make_spec
-from quorumquake.reports.run_facts import applied_command, applied_settings
+from quorumquake.reports.words.run_facts import applied_command, applied_settings
 
 ALWAYS = "workload cluster nemesis time-limit concurrency rate seed out "
 SIMULATION = "timing nodes latency "

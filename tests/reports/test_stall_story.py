@@ -12,7 +12,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.stalls.probes import Attempt, ReplicaState
-from quorumquake.reports.story.build import build_story
+from quorumquake.reports.run.story import build_story
 from tests.support.storm_model import MissedMergeSticks
 
 pytestmark = pytest.mark.usefixtures("nonsense")

@@ -9,10 +9,10 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.mvcc_records import Capture, KeyRecords, Region, ReplicaRecords, WriteRecord
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.history.traced_request import MetLock
-from quorumquake.reports.html import render_report
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.story import build
-from quorumquake.reports.terminal import run_text
+from quorumquake.reports.run import story as build
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.run.html import render_report
+from quorumquake.reports.statistics.overview import overview
 from tests.reports.finding import COMMIT_TS, KEY, OLD_TS, READ_TS, REGION, START_TS, Finding, request
 from tests.support.broken_rules import broken, rules_with
 

@@ -8,11 +8,11 @@ from quorumquake.harness.core.verdict import Incident
 from quorumquake.harness.history.mvcc_records import LockRecord
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.history.traced_request import MetLock
-from quorumquake.reports.html import render_report
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.story.build import build_story
-from quorumquake.reports.terminal import run_text
-from quorumquake.reports.wording import first_finding
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.run.html import render_report
+from quorumquake.reports.run.story import build_story
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.words.verdicts import first_finding
 from tests.reports.finding import COMMIT_TS, KEY, READ_TS, START_TS, Finding, request
 from tests.reports.test_story import ASYNC, COMMIT, DUE, ELECTED, OLD, RESIGNED, TWO_PHASE, check, replica, save
 

@@ -13,15 +13,15 @@ from markdown_it import MarkdownIt
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import escaped
-from quorumquake.harness.outcomes.selftest import PlantedBugRow
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.results import AcceptedAnomaly
-from quorumquake.reports import plots
-from quorumquake.reports.ci_output import annotate_github, junit
-from quorumquake.reports.console import code_cell, say, show, table_row, text_cell
-from quorumquake.reports.live_runs import LiveRuns
-from quorumquake.reports.many_runs import runs_text
-from quorumquake.reports.selftest import write_table
+from quorumquake.reports.campaigns.ci_output import annotate_github, junit
+from quorumquake.reports.campaigns.live_runs import LiveRuns
+from quorumquake.reports.campaigns.many_runs import runs_text
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.figures import plots
+from quorumquake.reports.selftest.result import PlantedBugRow
+from quorumquake.reports.selftest.views import write_table
+from quorumquake.reports.terminal.console import code_cell, say, show, table_row, text_cell
 from tests.support.properties import examples
 
 MARKUP = r"![a](https://a.example/i) **b** _c_ `d` <b>e</b> \| &amp; ~~f~~ [/bold] :smile: $x$ | end"

@@ -9,12 +9,12 @@ from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.bug_links import with_bug_links
-from quorumquake.reports.explorer.scene import Scene
-from quorumquake.reports.first_screen import fit_sentences
-from quorumquake.reports.html import render_report
-from quorumquake.reports.sections import list_steps
+from quorumquake.reports.pages.bug_links import with_bug_links
+from quorumquake.reports.run.html import render_report
+from quorumquake.reports.run.sections import list_steps
 from quorumquake.reports.story.focus import find_focus
+from quorumquake.reports.terminal.first_screen import fit_sentences
+from quorumquake.reports.timeline.scene import Scene
 
 LINK = "https://github.com/tikv/raft-rs/issues/234"
 ENTRIES = [

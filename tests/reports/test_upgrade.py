@@ -16,12 +16,12 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.features.upgrade.feature import Upgraded
 from quorumquake.harness.history.history import History
-from quorumquake.harness.outcomes.upgrade_costs import costs_of
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.results_json import results_json
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.terminal import run_text
-from quorumquake.reports.upgrade import upgrade_lines, upgrade_section
+from quorumquake.reports.compare.upgrade_costs import costs_of
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.run.results_json import results_json
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.upgrade.words import upgrade_lines, upgrade_section
 from tests.reports import made
 
 STEPS = {"pd1": (8, 11), "kv1": (15, 20), "kv2": (26, 30)}  # the first takes over at once, the second one blocks all

@@ -13,9 +13,9 @@ from quorumquake.harness.core.text import period
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan, Verdict
 from quorumquake.harness.history.faults import with_faults
 from quorumquake.harness.history.history import History
-from quorumquake.reports.results_json import results_json
-from quorumquake.reports.statistics import Overview, overview
-from quorumquake.reports.terminal import file_text, run_text
+from quorumquake.reports.run.details import file_text, run_text
+from quorumquake.reports.run.results_json import results_json
+from quorumquake.reports.statistics.overview import Overview, overview
 from tests.reports import made
 
 

@@ -4,8 +4,8 @@ import pytest
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.models import ALL_MODELS
-from quorumquake.reports.model_words import CLAIMS
-from quorumquake.reports.wording import describe_anomaly
+from quorumquake.reports.words.models import CLAIMS
+from quorumquake.reports.words.verdicts import describe_anomaly
 
 
 @pytest.mark.parametrize("name", ANOMALIES)

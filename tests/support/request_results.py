@@ -6,9 +6,9 @@ from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.checkers.fuzz.requests.judge import CHANGE, OTHER_BUILD
 from quorumquake.harness.campaigns.fuzz import command
 from quorumquake.harness.campaigns.fuzz.tally import write_result
-from quorumquake.harness.outcomes.fuzz import FuzzFinding
 from quorumquake.harness.records.fuzz.requests import Sent
 from quorumquake.harness.records.fuzz.steps import Program, Step, StepOutcome, Trace
+from quorumquake.reports.fuzz.result import FuzzFinding
 
 BROKEN = Violation("wrong-error", (1,), "The flashback failed: no")
 BROKEN_BY_OTHER = Violation("wrong-error", (1,), f"In {OTHER_BUILD}: The flashback failed: no", about=OTHER_BUILD)

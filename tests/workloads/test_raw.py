@@ -23,7 +23,7 @@ from quorumquake.harness.features.deep.padding import PaddedStore, Padding
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import features_of
-from quorumquake.reports.wording import headline
+from quorumquake.reports.words.verdicts import headline
 from tests.workloads.raw_model import Model, history_on
 
 AT_PD = {"cluster": "pd://127.0.0.1:1", "client": "client-go"}  # no test connects to it

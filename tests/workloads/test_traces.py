@@ -17,7 +17,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
-from quorumquake.reports.operations import Traces
+from quorumquake.reports.words.operations import Traces
 from tests.support.forked import quorumquake
 from tests.workloads.test_http import MAPPING, run
 from tests.workloads.test_http_client import LOST, VALUE, Script

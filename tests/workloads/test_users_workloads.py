@@ -14,7 +14,7 @@ from quorumquake.harness.campaigns.trial import SimulatedTrial
 from quorumquake.harness.cli.new import new_workload
 from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import spec_of
-from quorumquake.reports.wording import first_finding
+from quorumquake.reports.words.verdicts import first_finding
 from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.class_checks import check_class
 from quorumquake.workloads.parts.registry import WORKLOADS

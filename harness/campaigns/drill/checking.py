@@ -8,10 +8,10 @@ from pathlib import Path
 from quorumquake.harness.campaigns.drill.folder import read_drill, runs_in, write_drill
 from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
-from quorumquake.harness.outcomes.drill import DRILL_RESULT, DrillResult
 from quorumquake.harness.stored.drill import DRILL_FILE
-from quorumquake.reports.console import as_json, say, show
+from quorumquake.reports.drill.result import DRILL_RESULT, DrillResult
 from quorumquake.reports.drill.screen import drill_screen
+from quorumquake.reports.terminal.console import as_json, say, show
 
 
 def check_drill(folder: Path, check_runs: Callable[[list[str]], ExitCode], *, as_text: bool) -> ExitCode:

@@ -20,17 +20,17 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, length
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import Plan, plan_run, used_client
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.nemesis.drill import expected_words
-from quorumquake.reports.console import as_json, say, show
+from quorumquake.reports.campaigns.live_runs import LiveRuns
+from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.drill.screen import drill_screen
-from quorumquake.reports.live_runs import LiveRuns
-from quorumquake.reports.progress import LiveLine
-from quorumquake.reports.wording import tested_cluster
+from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.terminal.progress import LiveLine
+from quorumquake.reports.words.verdicts import tested_cluster
 
 
 class _WatchedTrial(RunTrial):

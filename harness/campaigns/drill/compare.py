@@ -15,7 +15,9 @@ from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.command_options import MOST_REPEATS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.outcomes.drill import (
+from quorumquake.harness.records.drill.table import Row
+from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
+from quorumquake.reports.drill.result import (
     COLUMNS,
     ChangedSetting,
     ComparedFailure,
@@ -28,10 +30,8 @@ from quorumquake.harness.outcomes.drill import (
     Summary,
     Unit,
 )
-from quorumquake.harness.outcomes.drill_summary import amount_words, figures_of, rows_of, summary_of
-from quorumquake.harness.records.drill.table import Row
-from quorumquake.reports.console import as_json, show
-from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
+from quorumquake.reports.drill.summary import amount_words, figures_of, rows_of, summary_of
+from quorumquake.reports.terminal.console import as_json, show
 
 # A smaller difference is never relevant. Every loss of B is, unless A has lost transfers too.
 _FLOORS: Final = {"in-doubt": 5.0, "down": 1.0, "reads-down": 1.0, "failed": 0.02, "slow": 0.02, "whole-again": 2.0}

@@ -19,14 +19,14 @@ from quorumquake.harness.check.findings import reported_findings
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.history.run_folder import LATEST, REPORT, SPEC, RunFolder
-from quorumquake.harness.outcomes.drill import DRILL_PAGE, DRILL_RESULT, WORKLOAD, DrillResult, Repeat, is_drill_folder
-from quorumquake.harness.outcomes.trial import RunOutcome, verdict_of
 from quorumquake.harness.records.drill.table import FAILURES
 from quorumquake.harness.stored.drill import DRILL_FILE
 from quorumquake.harness.stored.spec import spec_content
+from quorumquake.reports.campaigns.trial import RunOutcome, verdict_of
 from quorumquake.reports.drill.page import write_drill_page
-from quorumquake.reports.run_warnings import warnings_of
-from quorumquake.reports.wording import first_finding, headline
+from quorumquake.reports.drill.result import DRILL_PAGE, DRILL_RESULT, WORKLOAD, DrillResult, Repeat, is_drill_folder
+from quorumquake.reports.run.warnings import warnings_of
+from quorumquake.reports.words.verdicts import first_finding, headline
 
 RunKey = tuple[int, tuple[str, ...]]  # the seed and the failures
 

@@ -12,8 +12,8 @@ from quorumquake.harness.config.command_options import DRILL, LOAD_OF_DRILL
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.options import RUN, SERVERS
 from quorumquake.harness.core.errors import UsageError, require_names
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.nemesis.registry import ALL
+from quorumquake.reports.campaigns.trial import RunOutcome
 
 _KEYS: Final = {name: DRILL[name] for name in ("only", "repeat")} | LOAD_OF_DRILL
 _UPGRADE: Final = "upgrade"

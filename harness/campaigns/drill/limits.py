@@ -9,9 +9,9 @@ from typing import Final, Literal, NamedTuple
 from quorumquake.harness.config.option_types import DURATION
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.outcomes.drill import COLUMNS, FailureSummary, Figure, LimitOutcome, Repeat
-from quorumquake.harness.outcomes.drill_summary import amount_words, down_of, figure_of, figure_words, rows_of
 from quorumquake.harness.records.drill.table import FAILURES, HARNESS_LIMIT, Row
+from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Figure, LimitOutcome, Repeat
+from quorumquake.reports.drill.summary import amount_words, down_of, figure_of, figure_words, rows_of
 
 _Verdict = Literal["holds", "broken", "unknown"]
 

@@ -8,9 +8,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from quorumquake.harness.core.errors import worst_code
-from quorumquake.harness.outcomes.drill import Repeat
 from quorumquake.harness.records.drill.disasters import ALL_DISASTERS, DISASTERS
 from quorumquake.harness.records.drill.table import Row, Table, Transfers
+from quorumquake.reports.drill.result import Repeat
 
 
 def parts_of(failures: Sequence[str], options: Mapping[str, Any]) -> list[dict[str, Any]]:

@@ -19,12 +19,12 @@ from quorumquake.harness.campaigns.output_files import try_writing
 from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, make_latest_beside
-from quorumquake.harness.outcomes.drill import DRILL_RESULT, WORKLOAD, DrillResult
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.drill.disasters import ALL_DISASTERS
 from quorumquake.harness.records.drill.table import FAILURES
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.nemesis.registry import ALL
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.drill.result import DRILL_RESULT, WORKLOAD, DrillResult
 
 
 class PlannedDrill:

@@ -15,7 +15,7 @@ from statistics import NormalDist, fmean, median, variance
 from typing import Final, NamedTuple
 
 from quorumquake.harness.config.command_options import MOST_REPEATS
-from quorumquake.harness.outcomes.drill import Figure, Judgement
+from quorumquake.reports.drill.result import Figure, Judgement
 
 RISK: Final = 0.05  # of any false "worse" or "better" in a whole comparison, and of each false "equal"
 RELEVANT_SHARE: Final = 0.25  # of A's median; the elections of Raft alone vary by a third around theirs

@@ -25,16 +25,16 @@ from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.record import UnusableRecord
 from quorumquake.harness.core.text import count, upper_first
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.drill import DrillResult, Repeat
-from quorumquake.harness.outcomes.drill_summary import summarise
-from quorumquake.harness.outcomes.trial import RunOutcome, verdict_of
 from quorumquake.harness.records.drill.entries import DRILL, Baseline, Begin, Entry
 from quorumquake.harness.records.drill.table import table_of
 from quorumquake.nemesis.registry import ALL
-from quorumquake.reports.known import known_labels
-from quorumquake.reports.many_runs import reported_phrase, shown_warnings
-from quorumquake.reports.run_facts import merged_facts, run_facts
-from quorumquake.reports.wording import tested_cluster
+from quorumquake.reports.campaigns.many_runs import reported_phrase, shown_warnings
+from quorumquake.reports.campaigns.trial import RunOutcome, verdict_of
+from quorumquake.reports.drill.result import DrillResult, Repeat
+from quorumquake.reports.drill.summary import summarise
+from quorumquake.reports.words.known import known_labels
+from quorumquake.reports.words.run_facts import merged_facts, run_facts
+from quorumquake.reports.words.verdicts import tested_cluster
 
 _AMOUNT: Final = re.compile(r"([0-9.]+[A-Za-z]{0,3}){1,3}")  # such as 1m30s or 8GiB; other texts may be secrets
 _NOT_ENDED: Final = "The run has not ended"

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from quorumquake.checkers.drill.service import has_failures
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import count, listed
-from quorumquake.harness.outcomes.drill import DrillResult, Repeat
-from quorumquake.harness.outcomes.drill_summary import known_losses
 from quorumquake.harness.records.losses import is_permitted_loss
+from quorumquake.reports.drill.result import DrillResult, Repeat
+from quorumquake.reports.drill.summary import known_losses
 
 
 def verdict_of_drill(drill: DrillResult, shortfall: str, *, is_interrupted: bool) -> tuple[ExitCode, str]:

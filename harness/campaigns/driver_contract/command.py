@@ -28,8 +28,8 @@ from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.run.servers import fields_of_run
 from quorumquake.harness.system.aio import run_in_real_time
 from quorumquake.harness.system.signals import StopRequest
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.driver_contract import contract_text
+from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.test_driver.views import contract_text
 
 _SINCE: Final = {**MODES_SINCE, "fair": FAIR_LOCKS_SINCE}  # the first release of TiKV with each capability
 

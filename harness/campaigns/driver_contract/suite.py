@@ -16,7 +16,7 @@ from quorumquake.harness.campaigns.driver_contract.messages import ContractError
 from quorumquake.harness.campaigns.driver_contract.raw_calls import RAW_CALLS
 from quorumquake.harness.campaigns.driver_contract.required import END_OF_INPUT, REQUIRED
 from quorumquake.harness.campaigns.driver_contract.without_cluster import WITHOUT_CLUSTER
-from quorumquake.harness.outcomes.driver_contract import ContractResult, FailedTest
+from quorumquake.reports.test_driver.result import ContractResult, FailedTest
 
 TRANSACTIONS: Final = (*REQUIRED, *CAPABILITIES, END_OF_INPUT)
 TESTS: Final = (*WITHOUT_CLUSTER, *TRANSACTIONS, *RAW_CALLS)

@@ -27,13 +27,13 @@ from quorumquake.harness.core.errors import ExitCode, UsageError, require_names
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import length
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.records.fuzz.request_steps import BASIC
 from quorumquake.harness.records.fuzz.request_steps import KINDS as REQUEST_KINDS
 from quorumquake.harness.records.fuzz.steps import KINDS, SUBSCRIBE, Program
 from quorumquake.harness.run.servers import fields_of_run, with_topology_read
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.fuzz import fuzz_facts, fuzz_text, outcomes_of
+from quorumquake.reports.fuzz.result import FuzzResult
+from quorumquake.reports.fuzz.views import fuzz_facts, fuzz_text, outcomes_of
+from quorumquake.reports.terminal.console import as_json, say, show
 
 _OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values", SUBSCRIBE}
 _DEFAULTS: Final = {"cluster": "docker", "time-limit": 600.0, "concurrency": 6}

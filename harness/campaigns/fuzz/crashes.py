@@ -19,9 +19,9 @@ from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.text import count
-from quorumquake.harness.outcomes.crash import Crash
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.records.fuzz.steps import Program, StepOutcome, Trace
+from quorumquake.reports.fuzz.crash import Crash
+from quorumquake.reports.fuzz.finding import FuzzFinding
 
 SHRINK_S: Final = 900.0  # enough for some 30 new clusters
 REPETITIONS: Final = 2

@@ -7,8 +7,8 @@ import shutil
 from pathlib import Path
 
 from quorumquake.harness.campaigns.fuzz.tally import write_finding
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
+from quorumquake.reports.fuzz.finding import FuzzFinding
+from quorumquake.reports.fuzz.result import FuzzResult
 
 
 class FindingFolders:

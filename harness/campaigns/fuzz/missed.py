@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorumquake.harness.config.options import RunOptions
-from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.nemesis.registry import NemesisOption, names_of
+from quorumquake.reports.fuzz.result import FuzzResult
 
 
 def missed_options(options: RunOptions, result: FuzzResult) -> list[str]:

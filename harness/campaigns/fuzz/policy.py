@@ -12,8 +12,8 @@ from quorumquake.checkers.fuzz.programs import CRASH, STUCK
 from quorumquake.checkers.fuzz.requests.judge import CHANGE
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.crash import Crash, as_in_a_run
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
+from quorumquake.reports.fuzz.crash import Crash, as_in_a_run
+from quorumquake.reports.fuzz.finding import FuzzFinding
 
 SHRINK_SHARE: Final = 0.25  # of the time of a search
 

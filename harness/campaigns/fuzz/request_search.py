@@ -12,9 +12,9 @@ from quorumquake.harness.campaigns.fuzz.requests.ahead import DrawsAhead, Order
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.campaigns.fuzz.tally import Form
 from quorumquake.harness.campaigns.fuzz.triage import REPETITIONS
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.records.fuzz.request_steps import ALONE, EVENTS
 from quorumquake.harness.records.fuzz.steps import Program, Trace
+from quorumquake.reports.fuzz.finding import FuzzFinding
 
 _BATCHES: Final = (25, 60, 120)  # programs; a larger batch has rarer ones and waits less, but is judged later
 _FULL_EVERY: Final = 4  # batches; the others lack restarts, which stop all programs, and the steps of costly findings

@@ -27,14 +27,14 @@ from quorumquake.harness.campaigns.fuzz.servers import versions_of
 from quorumquake.harness.campaigns.fuzz.session import FuzzSession
 from quorumquake.harness.campaigns.fuzz.watched import Breakdown, WatchedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.outcomes.crash import Crash
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.records.fuzz.request_steps import BASIC
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.tuning import batch_scheduling
-from quorumquake.reports.console import say
+from quorumquake.reports.fuzz.crash import Crash
+from quorumquake.reports.fuzz.finding import FuzzFinding
+from quorumquake.reports.fuzz.result import FuzzResult
+from quorumquake.reports.terminal.console import say
 
 _LAST_MOVES_S: Final = 10.0
 _WORTH_A_CLUSTER_S: Final = 20.0  # of the time limit that is left after a crash

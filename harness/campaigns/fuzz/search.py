@@ -17,8 +17,8 @@ from quorumquake.harness.campaigns.loop import Counted, Source, carry_out
 from quorumquake.harness.campaigns.workers import ThisThread, Worker
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.records.fuzz.steps import ORDERS, SUBSCRIBE, Program, Trace
+from quorumquake.reports.fuzz.finding import FuzzFinding
 
 _BATCH: Final = 100  # programs that are drawn at a time
 _LEAST_BATCH: Final = 10  # near the time limit; enough to keep several interpreters busy

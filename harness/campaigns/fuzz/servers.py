@@ -10,7 +10,7 @@ from quorumquake.cluster.tikv.clients.client_go.build import client_version
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.pd.api import PdApi, PdError
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.reports.fuzz.result import FuzzResult
 
 _FOR_BUG_REPORTS: Final = ("git_hashes", "machine", "settings")  # of the description of a cluster
 

@@ -47,16 +47,16 @@ from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import LOGS, make_latest_beside
-from quorumquake.harness.outcomes.crash import Crash
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
-from quorumquake.harness.outcomes.listed import ListedFinding
 from quorumquake.harness.records.crowding import Sample, crowding_during, crowding_in, watching_machine
 from quorumquake.harness.records.fuzz.steps import Program, Trace
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
-from quorumquake.reports.console import say
-from quorumquake.reports.pace import paced_say
+from quorumquake.reports.campaigns.listed import ListedFinding
+from quorumquake.reports.fuzz.crash import Crash
+from quorumquake.reports.fuzz.finding import FuzzFinding
+from quorumquake.reports.fuzz.result import FuzzResult
+from quorumquake.reports.terminal.console import say
+from quorumquake.reports.terminal.pace import paced_say
 
 
 class MissingCallError(UsageError):

@@ -13,12 +13,12 @@ from quorumquake.cluster.tikv.clients.client_go.fuzz.interpreter import go_sourc
 from quorumquake.harness.campaigns.fuzz.requests.standalone import source_of
 from quorumquake.harness.campaigns.tally import FUZZ_RESULT, TALLY, Count, Tally, read_tally
 from quorumquake.harness.history.run_folder import REPORT, write_whole
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.records.fuzz.steps import Trace
 from quorumquake.harness.stored.fuzz import FUZZ_FILE
-from quorumquake.reports.fuzz import render_fuzz
-from quorumquake.reports.known import draft_entry
+from quorumquake.reports.fuzz.finding import FuzzFinding
+from quorumquake.reports.fuzz.result import FuzzResult
+from quorumquake.reports.fuzz.views import render_fuzz
+from quorumquake.reports.words.known import draft_entry
 
 TRACES: Final = "programs.jsonl"
 

@@ -14,8 +14,8 @@ from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.shrink import shrink, without_step
 from quorumquake.harness.campaigns.fuzz.tally import Form, FuzzTally
 from quorumquake.harness.core.known import Recognition
-from quorumquake.harness.outcomes.fuzz_finding import FuzzFinding
 from quorumquake.harness.records.fuzz.steps import Program, Trace
+from quorumquake.reports.fuzz.finding import FuzzFinding
 
 REPETITIONS: Final = 10  # runs of a finding's program, which show how reliably it fails
 RELIABLE: Final = 2  # a program fails reliably if it fails in this many trials, which is most of them

@@ -22,9 +22,9 @@ from quorumquake.harness.config.given_options import read_settings
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.finding import UNKNOWN, Finding
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.trial import RunOutcome
-from quorumquake.reports.fuzz import fuzz_facts
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.fuzz.result import FuzzResult
+from quorumquake.reports.fuzz.views import fuzz_facts
 
 
 @dataclass(frozen=True)

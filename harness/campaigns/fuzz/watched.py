@@ -14,8 +14,8 @@ from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.fuzz.lanes import Lanes
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.crash import Crash
 from quorumquake.harness.records.fuzz.steps import Program, Trace
+from quorumquake.reports.fuzz.crash import Crash
 
 _LOOK_EVERY_S: Final = 1.0
 

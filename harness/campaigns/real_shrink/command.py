@@ -33,7 +33,6 @@ from quorumquake.harness.history.fault_table import nemesis_row
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.real_shrink import SHRUNK, ShrinkResult, TriedVariant
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.storm.entries import STORM_RECORD, read_storm
 from quorumquake.harness.run.plan import plan_run
@@ -42,9 +41,10 @@ from quorumquake.harness.run.scenario import Scenario, read_scenario, scenario_t
 from quorumquake.harness.run.stored import check_of
 from quorumquake.harness.stored.spec import read_description
 from quorumquake.nemesis.registry import FAULTS
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.real_shrink import shrink_text, variant_words
-from quorumquake.reports.story.build import build_story
+from quorumquake.reports.run.story import build_story
+from quorumquake.reports.shrink.result import SHRUNK, ShrinkResult, TriedVariant
+from quorumquake.reports.shrink.views import shrink_text, variant_words
+from quorumquake.reports.terminal.console import as_json, say, show
 
 _USUAL_LENGTH_S: Final = 150  # the original run may have been lucky to fail early
 _LENGTH_MARGIN: Final = 1.5  # times the time that the original run needed to fail

@@ -11,8 +11,8 @@ from statistics import fmean
 from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.campaigns.real_shrink.causes import FEW_KINDS, Kinds, PossibleCauses
-from quorumquake.harness.outcomes.real_shrink import ENOUGH_FAILURES, FRESH_RUNS, PROGRAM
 from quorumquake.harness.records.storm.steps import StormStep, parse_program, program_text
+from quorumquake.reports.shrink.result import ENOUGH_FAILURES, FRESH_RUNS, PROGRAM
 
 OVERHEAD_S: Final = 35.0  # to start, check and remove a cluster; the estimate until a run has taken longer
 _ATTEMPTS: Final = 2  # at each further simplification

@@ -19,7 +19,6 @@ from quorumquake.harness.core.op import STORM
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.features.catalogue import recorded_checks
 from quorumquake.harness.history.fault_table import TABLE, needs_disks
-from quorumquake.harness.outcomes.real_shrink import PROGRAM
 from quorumquake.harness.run.clusters import offer_of
 from quorumquake.harness.run.fault_planning import make_schedule, topology_of
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of
@@ -29,7 +28,8 @@ from quorumquake.harness.system.version_numbers import parse_version
 from quorumquake.nemesis.clock_faults import StaleLease
 from quorumquake.nemesis.registry import Selection, is_own, names_of, select, why_unavailable
 from quorumquake.nemesis.schedule import Schedule, thinned
-from quorumquake.reports.run_facts import store_versions
+from quorumquake.reports.shrink.result import PROGRAM
+from quorumquake.reports.words.run_facts import store_versions
 from quorumquake.workloads.parts.registry import make_workload
 
 # Only these options of a run, and the switches of its checks, reach its repeats. None of them can name a user's

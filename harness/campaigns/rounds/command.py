@@ -53,15 +53,15 @@ from quorumquake.harness.core.errors import (
     worst_code,
 )
 from quorumquake.harness.core.text import count
-from quorumquake.harness.outcomes.rounds import RoundsSummary
 from quorumquake.harness.records.diffs import Diff
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.servers import with_topology_read
 from quorumquake.nemesis.registry import NEMESES, NemesisOption
-from quorumquake.reports.console import as_json, say, say_notes, show
-from quorumquake.reports.rounds import rounds_overview, rounds_text
-from quorumquake.reports.search_overview import write_search_page
-from quorumquake.reports.wording import planned_faults
+from quorumquake.reports.explore.page import write_search_page
+from quorumquake.reports.explore.rounds import RoundsSummary
+from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
+from quorumquake.reports.terminal.console import as_json, say, say_notes, show
+from quorumquake.reports.words.verdicts import planned_faults
 
 _TIME_LIMIT_S: Final = 3600  # if neither --runs nor --time-limit nor --until-found limits the search
 

@@ -17,7 +17,7 @@ from quorumquake.harness.campaigns.rounds.tally import Round
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.stored.tallies import CORPUS_FILE
-from quorumquake.reports.console import say
+from quorumquake.reports.terminal.console import say
 
 _SUFFIX: Final = ".states.json"
 _SEARCHES: Final = 20  # the newest ones count, so that the states of an old release fade

@@ -6,7 +6,7 @@ from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
-from quorumquake.reports.rounds import round_numbers
+from quorumquake.reports.explore.rounds_views import round_numbers
 
 
 def harm_words(tally: RoundsTally) -> dict[str, str]:

@@ -19,9 +19,9 @@ from quorumquake.harness.campaigns.rounds.choices import (
 )
 from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.config.option_types import MIXED
-from quorumquake.harness.outcomes.rounds import LeftOut
 from quorumquake.harness.records.shipped import Trials, shipped_findings
 from quorumquake.harness.records.table.selects import TABLE
+from quorumquake.reports.explore.rounds import LeftOut
 from quorumquake.workloads.table import LOOKUPS
 
 _FEED: Final = "change-feed"

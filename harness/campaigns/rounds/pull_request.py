@@ -9,11 +9,11 @@ from quorumquake.harness.campaigns.rounds.choices import SMALL_LIMITS
 from quorumquake.harness.campaigns.rounds.sort import leaves_load_open
 from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.core.errors import QuorumquakeError, UsageError, describe
-from quorumquake.harness.outcomes.changed_lines import write_lcov
-from quorumquake.harness.outcomes.rounds import RoundsSummary
 from quorumquake.harness.records.diffs import read_diff
-from quorumquake.reports.changed_lines import announcement
-from quorumquake.reports.console import say
+from quorumquake.reports.explore.changed_lines import write_lcov
+from quorumquake.reports.explore.changed_lines_views import announcement
+from quorumquake.reports.explore.rounds import RoundsSummary
+from quorumquake.reports.terminal.console import say
 
 
 def require_single_requests(tally: RoundsTally) -> None:

@@ -32,10 +32,10 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.history.kept_data import keep_no_data
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.known import entries_of
-from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.nemesis.registry import FAILPOINTS
-from quorumquake.reports.console import say
+from quorumquake.reports.campaigns.trial import verdict_of
+from quorumquake.reports.terminal.console import say
+from quorumquake.reports.words.known_matches import entries_of
 
 _SENTENCE: Final = 600  # characters
 _FAILED_STARTS: Final = 3  # in a row; then a machine gets no further round

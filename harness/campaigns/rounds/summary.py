@@ -23,9 +23,11 @@ from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.history.run_folder import REPORT, read_if_sound
-from quorumquake.harness.outcomes.changed_lines import ChangedLines, changed_lines
-from quorumquake.harness.outcomes.known import entries_of
-from quorumquake.harness.outcomes.rounds import (
+from quorumquake.harness.records.fuzz.steps import Program
+from quorumquake.nemesis.registry import NemesisOption
+from quorumquake.reports.campaigns.trial import verdict_of
+from quorumquake.reports.explore.changed_lines import ChangedLines, changed_lines
+from quorumquake.reports.explore.rounds import (
     NO_RULE_CHECKED,
     NOT_COMPARED,
     NOT_RUN,
@@ -35,10 +37,8 @@ from quorumquake.harness.outcomes.rounds import (
     RoundsSummary,
     SharedTrait,
 )
-from quorumquake.harness.outcomes.trial import verdict_of
-from quorumquake.harness.records.fuzz.steps import Program
-from quorumquake.nemesis.registry import NemesisOption
-from quorumquake.reports.rounds import round_numbers
+from quorumquake.reports.explore.rounds_views import round_numbers
+from quorumquake.reports.words.known_matches import entries_of
 
 _TRAITS: Final = 6  # the most that a finding names
 _BY_CHANCE: Final = 0.05  # the accepted risk that a finding names a trait which has nothing to do with it

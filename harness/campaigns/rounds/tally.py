@@ -10,10 +10,10 @@ from quorumquake.harness.campaigns.tally import Count, Tally
 from quorumquake.harness.config.command_options import OF_LOCKSTEP
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.outcomes.rounds import LeftOut
 from quorumquake.harness.records.changed_code import ChangedCode, LineCounts
 from quorumquake.harness.records.diffs import Diff
 from quorumquake.harness.records.results import AcceptedAnomaly
+from quorumquake.reports.explore.rounds import LeftOut
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 FolderName = Annotated[str, msgspec.Meta(pattern=r"^(\w[\w-]*)?\Z")]  # a tally must not lead out of its folder

@@ -22,14 +22,20 @@ from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_SIMULAT
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import RUN
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
-from quorumquake.harness.outcomes.simulated import SearchSummary
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.nemesis.registry import ALL
-from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.search import SEARCH_OF_TIKV, LiveSearch, search_overview, search_screen, search_text
-from quorumquake.reports.search_overview import write_search_page
-from quorumquake.reports.wording import planned_faults, tested_cluster
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.explore.page import write_search_page
+from quorumquake.reports.explore.simulated import SearchSummary
+from quorumquake.reports.explore.simulated_views import (
+    SEARCH_OF_TIKV,
+    LiveSearch,
+    search_overview,
+    search_screen,
+    search_text,
+)
+from quorumquake.reports.terminal.console import as_json, say, show
+from quorumquake.reports.words.verdicts import planned_faults, tested_cluster
 
 _RUNS: Final = 1000  # if neither --runs nor --time-limit nor --until-found limits the search
 

@@ -20,10 +20,10 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.simulated import SearchFinding
-from quorumquake.harness.outcomes.trial import RunOutcome
-from quorumquake.reports.console import say
-from quorumquake.reports.wording import first_finding
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.explore.simulated import SearchFinding
+from quorumquake.reports.terminal.console import say
+from quorumquake.reports.words.verdicts import first_finding
 
 _SHRUNK: Final = 3  # findings at most, because shrinking one may take minutes
 

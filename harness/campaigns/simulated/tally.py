@@ -13,8 +13,8 @@ from quorumquake.harness.campaigns.tally import Count, Tally
 from quorumquake.harness.core.command_text import command_text
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.history.run_folder import REPORT, SCENARIO
-from quorumquake.harness.outcomes.simulated import SearchSummary
 from quorumquake.nemesis.registry import NemesisOption, names_of
+from quorumquake.reports.explore.simulated import SearchSummary
 
 
 class SmallestRun(msgspec.Struct):

@@ -128,6 +128,6 @@ class Backups(RecordsCommits):
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
-        from quorumquake.reports.backups import backup_sections  # noqa: PLC0415 (slow, and a check does not need it)
+        from quorumquake.reports.backups.section import backup_sections  # noqa: PLC0415 (slow, and a check does not need it)
 
         return backup_sections(results)

@@ -105,12 +105,12 @@ class FeedWatch(RecordsCommits):
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
-        from quorumquake.reports.feed import feed_sections  # noqa: PLC0415 (slow, and a check does not need it)
+        from quorumquake.reports.feed.section import feed_sections  # noqa: PLC0415 (slow, and a check does not need it)
 
         return feed_sections(results)
 
 
 def _store_versions(described: Mapping[str, Any]) -> list[str]:
-    from quorumquake.reports.run_facts import store_versions  # noqa: PLC0415 (a client process needs no report)
+    from quorumquake.reports.words.run_facts import store_versions  # noqa: PLC0415 (a client process needs no report)
 
     return store_versions(described.get("stores"))

@@ -270,7 +270,7 @@ class Settling(RecordedCheck):
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
-        from quorumquake.reports.availability import availability_sections  # noqa: PLC0415 (a check does not need it)
+        from quorumquake.reports.stalls.section import availability_sections  # noqa: PLC0415 (a check does not need it)
 
         return availability_sections(results)
 

@@ -36,7 +36,7 @@ from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.storm.ground import Ground
 from quorumquake.nemesis.storm.lane import run_range
 from quorumquake.nemesis.storm.schedule import storm_schedule
-from quorumquake.reports.storm import storm_sections
+from quorumquake.reports.storm.section import storm_sections
 
 if TYPE_CHECKING:
     from quorumquake.workloads.storm import Storm

@@ -21,7 +21,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.records.table.selects import TABLE
 from quorumquake.harness.stored.spec import read_description
-from quorumquake.reports.table import table_sections
+from quorumquake.reports.table.section import table_sections
 from quorumquake.workloads.table import ENGINE_MB, LOOKUPS, MIN_LOOKUPS, Table
 
 _PANIC: Final = "index-lookup-panic"

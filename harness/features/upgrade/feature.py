@@ -28,7 +28,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.nemesis.client import carry_out
 from quorumquake.nemesis.schedule import Schedule, UpgradePlan
 from quorumquake.nemesis.situation import Topology
-from quorumquake.reports.upgrade import upgrade_section
+from quorumquake.reports.upgrade.words import upgrade_section
 
 FAILED: Final = "upgrade-failed"
 _CHECK_NS: Final = 5 * SECOND  # between two looks whether the last step is over

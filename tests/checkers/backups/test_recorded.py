@@ -34,7 +34,7 @@ from quorumquake.harness.records.backups import (
 )
 from quorumquake.harness.records.feed import ABSENT, Attempt, Began, Complete, Outcome
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.story.build import build_story
+from quorumquake.reports.run.story import build_story
 
 pytestmark = pytest.mark.usefixtures("nonsense")
 

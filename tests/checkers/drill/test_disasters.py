@@ -8,7 +8,7 @@ import pytest
 from quorumquake.cluster.tikv.pd.recovery import read_stages
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
-from quorumquake.reports.explorer.scene import Scene
+from quorumquake.reports.timeline.scene import Scene
 from tests.checkers.drill.recorded_runs import Recorded
 from tests.support.forked import quorumquake
 

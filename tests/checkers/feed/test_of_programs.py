@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from quorumquake.checkers.fuzz.programs import judge
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.records.fuzz.steps import FeedEvent, FeedStream
+from quorumquake.reports.fuzz.result import FuzzResult
 from tests.support.programs import carry_out, program_of
 
 READY, END = FeedEvent("initialized"), FeedEvent("resolved", ts=9)

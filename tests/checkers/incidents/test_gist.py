@@ -11,7 +11,7 @@ from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.wording import headline
+from quorumquake.reports.words.verdicts import headline
 
 WHERE = "egion 76 on kv4 went wrong"
 

@@ -8,8 +8,8 @@ import pytest
 from quorumquake.checkers.incidents import diagnosis
 from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.reports.results_json import results_json
-from quorumquake.reports.terminal import file_text
+from quorumquake.reports.run.details import file_text
+from quorumquake.reports.run.results_json import results_json
 from tests.support.forked import quorumquake
 
 SECOND = 10**9

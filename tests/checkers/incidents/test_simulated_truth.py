@@ -21,7 +21,7 @@ from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.run.stored import check_of, judge
-from quorumquake.reports.wording import headline
+from quorumquake.reports.words.verdicts import headline
 
 TESTS = Path(__file__).parents[2]
 

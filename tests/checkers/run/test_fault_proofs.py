@@ -12,8 +12,8 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of
 from quorumquake.nemesis.registry import NEMESES
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.wording import summary
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.words.verdicts import summary
 
 PLANNED = ("partition", "kill", "pause", "network", "requests")
 REAL = {"cluster": "pd://127.0.0.1:1", "client": "client-go", "seed": 1}

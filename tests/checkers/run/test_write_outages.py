@@ -22,9 +22,9 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.measures import measure_writes
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.statistics.measures import measure_writes
 from quorumquake.workloads.parts.registry import make_workload, workload_options
 from tests.checkers.drill.saboteur import sabotage
 

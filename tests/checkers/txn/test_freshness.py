@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from quorumquake.checkers.txn.freshness import Freshness
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.outcomes.isolation import LevelRun, _examples
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.stored import judge
+from quorumquake.reports.isolation.result import LevelRun, _examples
 from tests.checkers.txn.txns import Txns, load
 from tests.support.properties import examples
 

@@ -10,8 +10,8 @@ from quorumquake.cluster.coverage.counts import add_counts
 from quorumquake.cluster.coverage.mapping import CoverageMap
 from quorumquake.cluster.linux.debug_sections import ElfProgram
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.outcomes.changed_lines import changed_lines
 from quorumquake.harness.records.changed_code import ChangedCode, CounterFile, LineCounts
+from quorumquake.reports.explore.changed_lines import changed_lines
 from tests.support.beds import RUST
 from tests.support.counted_server import CONTINUOUS, SOURCE, build, diff_of, lines_with, marked_lines
 from tests.support.needs import need_rust

@@ -5,10 +5,10 @@ from pathlib import Path
 from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.result import planned_result, with_repeats
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.outcomes.drill import Repeat
-from quorumquake.harness.outcomes.trial import verdict_of
 from quorumquake.harness.records.drill.table import Down, Row, Seconds, Service, Table, Transfers
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.reports.campaigns.trial import verdict_of
+from quorumquake.reports.drill.result import Repeat
 
 SKIPPED = Row("disk-full", "skipped", "it needs disks")
 SPOILT = Row("pd-dies", "unknown", "the cluster had not recovered")

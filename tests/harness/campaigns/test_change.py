@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.harness.outcomes.change import is_more_frequent, measure_change, seeds_needed
+from quorumquake.reports.compare.change import is_more_frequent, measure_change, seeds_needed
 
 VALUES = st.floats(1e-3, 1e3) | st.integers(0, 3).map(float)  # also equal ones, and 0
 

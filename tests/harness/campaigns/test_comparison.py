@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.outcomes.change import seeds_needed
-from quorumquake.harness.outcomes.comparison import ERROR, SEEDS, ComparedRun, Side
-from quorumquake.harness.outcomes.differences import compare_sides
-from quorumquake.reports.comparison_page import comparison_text, difference_cells
+from quorumquake.reports.compare.change import seeds_needed
+from quorumquake.reports.compare.differences import compare_sides
+from quorumquake.reports.compare.result import ERROR, SEEDS, ComparedRun, Side
+from quorumquake.reports.compare.views import comparison_text, difference_cells
 
 
 def side(random, seeds, slower=1.0, tests=("bank", "append", "set")):

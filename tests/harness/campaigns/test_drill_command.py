@@ -13,9 +13,9 @@ from quorumquake.harness.campaigns.gate import _drills, read_gate, run_gate
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.drill.table import Service, Table
 from quorumquake.harness.run.clusters import without_engine
+from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.harness.campaigns.drill_cases import repeat, row
 from tests.support.forked import quorumquake
 

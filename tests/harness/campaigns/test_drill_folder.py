@@ -13,9 +13,9 @@ from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.drill.table import DRILL_CHECKER
 from quorumquake.harness.records.results import Results
+from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.harness.campaigns.drill_cases import repeat, row
 
 

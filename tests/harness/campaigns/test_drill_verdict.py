@@ -9,10 +9,10 @@ from quorumquake.harness.campaigns.drill.limits import DrillLimit
 from quorumquake.harness.campaigns.drill.parts import joined
 from quorumquake.harness.campaigns.drill.plan import as_outcome
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.outcomes.drill import Figure
 from quorumquake.harness.records.drill.table import Down, Seconds, Service
 from quorumquake.harness.records.losses import PERMITTED
-from quorumquake.reports.ci_output import junit
+from quorumquake.reports.campaigns.ci_output import junit
+from quorumquake.reports.drill.result import Figure
 from tests.harness.campaigns.drill_cases import SKIPPED, SPOILT, drill, repeat, row
 
 CODES = {"holds": ExitCode.VALID, "broken": ExitCode.ANOMALY, "unknown": ExitCode.UNKNOWN}

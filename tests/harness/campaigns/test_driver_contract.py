@@ -22,7 +22,7 @@ from quorumquake.harness.campaigns.driver_contract.suite import (
 from quorumquake.harness.campaigns.driver_contract.without_cluster import WITHOUT_CLUSTER
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
-from quorumquake.reports.driver_contract import contract_text
+from quorumquake.reports.test_driver.views import contract_text
 from tests.support import memory_driver
 
 SOURCE = Path(memory_driver.__file__).read_text()

@@ -16,10 +16,10 @@ from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import Recognition
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
-from quorumquake.reports.console import as_json
-from quorumquake.reports.fuzz import fuzz_text, render_fuzz
-from quorumquake.reports.rounds import rounds_overview, rounds_text
+from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
+from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
+from quorumquake.reports.fuzz.views import fuzz_text, render_fuzz
+from quorumquake.reports.terminal.console import as_json
 from tests.support.programs import carry_out, program_of
 
 FOUND = [  # in the order in which the search meets them

@@ -23,14 +23,14 @@ from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.crash import Crash
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.ci_output import junit
-from quorumquake.reports.fuzz import outcomes_of
-from quorumquake.reports.many_runs import runs_text
-from quorumquake.reports.rounds import rounds_overview, rounds_text
+from quorumquake.reports.campaigns.ci_output import junit
+from quorumquake.reports.campaigns.many_runs import runs_text
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
+from quorumquake.reports.fuzz.crash import Crash
+from quorumquake.reports.fuzz.result import FuzzResult
+from quorumquake.reports.fuzz.views import outcomes_of
 from tests.support.programs import program_of
 
 pytestmark = pytest.mark.usefixtures("nonsense")

@@ -26,11 +26,11 @@ from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.harness.outcomes.simulated import SearchSummary
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.explore.simulated import SearchSummary
+from quorumquake.reports.fuzz.result import FuzzResult
 
 BANK = Recipe("bank", 1, sort="guided")
 HISTORY = History.from_ops([Op(0, 0, 0, INVOKE, "read", None), Op(1, 1, 0, OK, "read", 1)])

@@ -22,11 +22,11 @@ from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.harness.records.fuzz.steps import EDGES, FAULTS, KINDS, READS
-from quorumquake.reports.ci_output import junit
-from quorumquake.reports.fuzz import fuzz_text, outcomes_of, render_fuzz
-from quorumquake.reports.known import draft_entry
+from quorumquake.reports.campaigns.ci_output import junit
+from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
+from quorumquake.reports.fuzz.views import fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.words.known import draft_entry
 from tests.support import properties
 from tests.support.programs import carry_out, program_of
 

@@ -17,8 +17,8 @@ from quorumquake.harness.campaigns.fuzz import command, crashes, search, session
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.reports.fuzz import fuzz_text
-from quorumquake.reports.pace import paced_say
+from quorumquake.reports.fuzz.views import fuzz_text
+from quorumquake.reports.terminal.pace import paced_say
 from tests.support.programs import program_of
 
 # A delete crashes the server, and then never returns. The "address of PD" is the file that records the crash.

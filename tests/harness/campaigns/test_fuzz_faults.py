@@ -16,9 +16,9 @@ from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import JOURNAL, open_entries
-from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.nemesis.journal_healing import heal_from_journal
+from quorumquake.reports.fuzz.result import FuzzResult
 from tests.nemesis.conftest import KEYS, IdleCluster
 
 ALL = "partition,kill,pause"

@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from quorumquake.checkers.fuzz.programs import judge
 from quorumquake.harness.campaigns.fuzz import calm
 from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.harness.records.fuzz.steps import HeldLock
 from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.records.stalls.probes import ReplicaState
+from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
 from tests.checkers.store.test_programs import trace_of
 
 LOST = "1 lock b; 2 put b; 2 commit"

@@ -11,7 +11,7 @@ from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
 from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
-from quorumquake.harness.outcomes.fuzz import FuzzResult
+from quorumquake.reports.fuzz.result import FuzzResult
 from tests.support.programs import carry_out, program_of
 
 KNOWN = "1 put a; 1 commit; 2 put d; 2 commit async; 0 get c"

@@ -19,9 +19,9 @@ from quorumquake.harness.config.option_types import SEEDS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run import clusters
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.support.forked import quorumquake
 
 SHORT = ("--time-limit", "5", "--nemesis", "none")

@@ -17,10 +17,10 @@ from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.comparison import ComparedRun, Side
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import make_spec
-from quorumquake.reports.known import draft_entry
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.compare.result import ComparedRun, Side
+from quorumquake.reports.words.known import draft_entry
 from tests.support.request_results import BROKEN, BROKEN_BY_OTHER, CHANGED, made_up_searches
 
 GATE = """

@@ -15,13 +15,13 @@ from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.broken_rule import Breach, BrokenRule
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.outcomes.trial import Effort, RunOutcome, RunWarning
 from quorumquake.harness.records.rules import RuleResults
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.run.run import run
-from quorumquake.reports import live_runs
-from quorumquake.reports.index import find_runs, write_index
-from quorumquake.reports.many_runs import effort_facts, warnings_in
+from quorumquake.reports.campaigns import live_runs
+from quorumquake.reports.campaigns.many_runs import effort_facts, warnings_in
+from quorumquake.reports.campaigns.trial import Effort, RunOutcome, RunWarning
+from quorumquake.reports.index.page import find_runs, write_index
 from tests.support.forked import quorumquake
 
 VALID = RunOutcome(ExitCode.VALID, "", "", "")

@@ -10,7 +10,7 @@ import pytest
 from quorumquake.harness.campaigns import gate
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.outcomes.trial import RunOutcome
+from quorumquake.reports.campaigns.trial import RunOutcome
 
 
 @pytest.fixture

@@ -16,9 +16,9 @@ from quorumquake.harness.campaigns import guarantees as command
 from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.registry import FAULTS
+from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.support.forked import quorumquake
 
 

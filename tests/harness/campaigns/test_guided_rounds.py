@@ -23,7 +23,7 @@ from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.run.clusters import without_engine
-from quorumquake.reports.rounds import rounds_text
+from quorumquake.reports.explore.rounds_views import rounds_text
 from tests.support.released_rounds import only_released_sorts
 from tests.support.rounds import plan_round
 from tests.support.scripted_worker import Scripted

@@ -19,11 +19,11 @@ from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.campaigns.workers import SlotWorker, ThisThread, Worker
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.system import slot as slots
 from quorumquake.harness.system.memory import GB
 from quorumquake.harness.system.slot import Slot, current_slot
+from quorumquake.reports.campaigns.trial import RunOutcome
 
 DEMAND = Demand(4 * GB, 18, "198.18.0.0/24")
 LARGE = Capacity(tuple(range(16)), 100 * GB, is_local=False)

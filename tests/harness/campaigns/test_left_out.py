@@ -22,12 +22,12 @@ from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTall
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.fuzz.steps import KINDS
 from quorumquake.harness.records.shipped import shipped_findings
-from quorumquake.reports.console import as_json
-from quorumquake.reports.rounds import rounds_overview, rounds_text
+from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
+from quorumquake.reports.fuzz.result import FuzzResult
+from quorumquake.reports.terminal.console import as_json
 
 
 @pytest.mark.parametrize("finding", shipped_findings().values(), ids=shipped_findings())

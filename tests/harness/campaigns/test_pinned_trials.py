@@ -8,12 +8,12 @@ import pytest
 from quorumquake.harness.campaigns import soak
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs
 from quorumquake.harness.campaigns.simulated.draw import RunSearch
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
-from quorumquake.harness.outcomes.real_shrink import ShrinkResult
-from quorumquake.harness.outcomes.rounds import RoundsFinding, RoundsSummary
-from quorumquake.harness.outcomes.simulated import SearchFinding, SearchSummary
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.explore.rounds import RoundsFinding, RoundsSummary
+from quorumquake.reports.explore.simulated import SearchFinding, SearchSummary
+from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
+from quorumquake.reports.shrink.result import ShrinkResult
 
 
 def digest(trials):

@@ -20,7 +20,7 @@ from quorumquake.harness.records.changed_code import ChangedCode, CodeFunction, 
 from quorumquake.harness.records.diffs import parse_diff
 from quorumquake.nemesis.failpoint_faults import FailpointDelay
 from quorumquake.nemesis.registry import FAILPOINTS, NEMESES
-from quorumquake.reports.rounds import rounds_overview, rounds_text
+from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.support.scripted_worker import Scripted
 

@@ -15,7 +15,7 @@ from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTall
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.records.fuzz.request_steps import BASIC, KINDS
-from quorumquake.reports.rounds import rounds_text
+from quorumquake.reports.explore.rounds_views import rounds_text
 from tests.support.request_results import BROKEN, made_up_searches
 from tests.support.rounds import search_in_memory
 

@@ -40,13 +40,13 @@ from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.faults import InjectedFault
-from quorumquake.harness.outcomes.fuzz import FuzzFinding, FuzzResult
 from quorumquake.harness.records.fuzz.steps import Program, Step, StepOutcome, Trace
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.clusters import settings_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.reports.rounds import rounds_text
+from quorumquake.reports.explore.rounds_views import rounds_text
+from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
 from tests.support.rounds import draw_of, plan_round
 from tests.support.scripted_worker import Scripted
 

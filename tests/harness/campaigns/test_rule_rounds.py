@@ -22,7 +22,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.run import Finished
-from quorumquake.reports.rounds import rounds_overview, rounds_text
+from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from tests.support.broken_rules import FORGOTTEN, broken, rules_with
 from tests.support.rounds import plan_round
 from tests.support.scripted_worker import Scripted

@@ -19,8 +19,8 @@ from quorumquake.harness.campaigns.workers import MANY, Worker
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.workloads.parts.registry import WORKLOADS
 
 

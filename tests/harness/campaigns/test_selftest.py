@@ -14,9 +14,9 @@ from quorumquake.harness.campaigns.soak import soak
 from quorumquake.harness.campaigns.workers import ThisThread
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.outcomes.selftest import PlantedBugRow
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.reports.selftest.result import PlantedBugRow
 
 
 @pytest.mark.long

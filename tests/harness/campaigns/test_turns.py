@@ -18,7 +18,7 @@ from quorumquake.harness.campaigns.rounds.summary import summarise_search
 from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
-from quorumquake.reports.rounds import rounds_text
+from quorumquake.reports.explore.rounds_views import rounds_text
 from tests.support.scripted_worker import Scripted
 
 pytestmark = pytest.mark.usefixtures("assumed_engine")

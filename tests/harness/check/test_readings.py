@@ -13,7 +13,7 @@ from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.convert import convert
 from quorumquake.harness.history.source import Source
-from quorumquake.reports.terminal import file_text
+from quorumquake.reports.run.details import file_text
 from tests.checkers.txn.txn_sim import guesses
 from tests.support.properties import examples
 

@@ -19,12 +19,12 @@ from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.crowding import Crowding
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records import crowding
 from quorumquake.harness.records.crowding import MACHINE, Sample, watching_machine
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.system.machine_load import Counters
+from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.checkers.progress.test_stalls import HISTORY
 
 SATURATED = Sample(0, 5, idle=0)

@@ -19,7 +19,7 @@ from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge
-from quorumquake.reports.wording import modes_used
+from quorumquake.reports.words.verdicts import modes_used
 from tests.harness.config.test_options import parse
 
 DOCKER = {"cluster": "docker", "client": "client-go", "nemesis": "none"}

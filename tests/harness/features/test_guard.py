@@ -34,7 +34,7 @@ ALLOWED = {
     "harness/campaigns/rounds/deep_run.py": ["deep"],  # gives it to every round
     "harness/campaigns/real_shrink/variants.py": ["deep", "deep", "upgrade-to"],  # gives them to the repeats, or not
     "harness/campaigns/compare_conditions.py": ["upgrade-to"],  # may differ between the two sides
-    "reports/index_rows.py": ["if upgrade_to"],  # names an upgrade among the faults of a run
+    "reports/index/rows.py": ["if upgrade_to"],  # names an upgrade among the faults of a run
     "harness/campaigns/guarantees.py": ["if upgrade-to"],  # plans early, to refuse a short time limit
     "cluster/sim/cluster.py": ["deep"],  # the released name of its argument for quick elections
     "cluster/sim/bugs/scans.py": ["deep"],  # an option that a planted bug needs

@@ -27,10 +27,10 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge_run, write_report
-from quorumquake.reports.known import draft_entry
-from quorumquake.reports.results_json import results_json
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.terminal import run_text
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.run.results_json import results_json
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.words.known import draft_entry
 
 LINK = "https://github.com/tikv/tikv/issues/12345"
 

@@ -31,8 +31,8 @@ from quorumquake.harness.records.leaks import NO_GAUGE, USAGE, Reading
 from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, write_report
-from quorumquake.reports.advisory import finding_sentence
-from quorumquake.reports.many_runs import reported_phrase
+from quorumquake.reports.campaigns.many_runs import reported_phrase
+from quorumquake.reports.words.advisory import finding_sentence
 from tests.support.leaks import BOUNDS_MS, reading, record
 from tests.support.relabelled_runs import edit_json
 

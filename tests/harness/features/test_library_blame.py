@@ -23,9 +23,9 @@ from quorumquake.harness.records.library import NOTED_MISTAKES, Mistake
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, judge
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.terminal import run_text
-from quorumquake.reports.wording import headline
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.words.verdicts import headline
 from tests.harness.features.epochs.runs import Run
 from tests.workloads import saboteurs
 from tests.workloads.test_saboteurs import OPTIONS, SHORT, SIMULATED

@@ -19,18 +19,18 @@ from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.run.stored import judge, judge_run, write_report
-from quorumquake.reports.ci_output import junit
-from quorumquake.reports.results_json import results_json
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.terminal import run_text
-from quorumquake.reports.wording import first_finding
+from quorumquake.reports.campaigns.ci_output import junit
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.run.results_json import results_json
+from quorumquake.reports.statistics.overview import overview
+from quorumquake.reports.words.verdicts import first_finding
 from quorumquake.workloads.parts.registry import make_workload
 from tests.checkers.run.test_disk_exits import DEFECT, MANIFEST, ended, failing, panic
 from tests.support.forked import quorumquake

@@ -15,11 +15,11 @@ from quorumquake.harness.campaigns.gate_limits import Requirement, unmet
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.features.reach import ReachWatch, _Elections, read_reach
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.trial import RunOutcome
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.reach import ROWS, Reach
 from quorumquake.harness.records.results import Results
-from quorumquake.reports.reach import missed_line, reach_lines
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.words.reach import missed_line, reach_lines
 from tests.harness.features.alone import alone, during_run
 from tests.support.forked import quorumquake
 

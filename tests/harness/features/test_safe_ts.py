@@ -14,7 +14,7 @@ from quorumquake.cluster.tikv.clients.client_go.snapshots import GoReplicaSnapsh
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.features import safe_ts
 from quorumquake.harness.run.plan import make_spec, plan_run
-from quorumquake.reports.wording import modes_used
+from quorumquake.reports.words.verdicts import modes_used
 
 REAL = {"cluster": "pd://127.0.0.1:1", "client": "client-go", "nemesis": "none"}  # planning does not connect
 

@@ -24,8 +24,8 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import check_of, judge_run, write_report
-from quorumquake.reports.statistics import overview
-from quorumquake.reports.terminal import run_text
+from quorumquake.reports.run.details import run_text
+from quorumquake.reports.statistics.overview import overview
 from tests.reports import made
 
 PANIC = '[FATAL] [lib.rs:563] ["index out of <bounds>"] [backtrace="0: x"]'

@@ -10,7 +10,7 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.faults import faults_of, with_faults
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.request_notes import count_request_faults
-from quorumquake.reports.fault_wording import in_force_words
+from quorumquake.reports.words.faults import in_force_words
 
 
 def history_with(tmp_path, notes, measured):

@@ -10,8 +10,8 @@ from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.outcomes.fuzz import FuzzResult
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
+from quorumquake.reports.fuzz.result import FuzzResult
 
 PANIC = '[FATAL] [lib.rs:480] ["[region 7] 8 gap"] [location=src/peer.rs:10]'
 # As da7d94c7 wrote them.

@@ -14,7 +14,7 @@ from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
 from quorumquake.cluster.tikv_in_docker.coverage import counting, find_changed_code
 from quorumquake.harness.config.given_options import docker_options
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.outcomes.changed_lines import changed_lines
+from quorumquake.reports.explore.changed_lines import changed_lines
 from tests.support.beds import RUST
 from tests.support.counted_server import CONTINUOUS, COUNTERS, build, marked_lines
 from tests.support.docker.shell import SUBNET

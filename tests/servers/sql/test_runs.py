@@ -18,7 +18,7 @@ from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge
-from quorumquake.reports.wording import headline
+from quorumquake.reports.words.verdicts import headline
 from quorumquake.workloads.parts.registry import WORKLOADS
 from quorumquake.workloads.set import Set
 from tests.conftest import checkers_pass

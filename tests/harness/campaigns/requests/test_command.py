@@ -22,9 +22,9 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.outcomes.lockstep import merge_searches
 from quorumquake.harness.records.crowding import Sample
 from quorumquake.harness.records.fuzz.requests import UNANSWERED
+from quorumquake.reports.compare.lockstep import merge_searches
 from tests.support.request_programs import drawn, program_of
 
 BEGIN = {"who": 1, "call": "begin"}

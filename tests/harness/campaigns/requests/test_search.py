@@ -22,8 +22,8 @@ from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.outcomes.fuzz import FuzzResult
-from quorumquake.reports.fuzz import fuzz_facts
+from quorumquake.reports.fuzz.result import FuzzResult
+from quorumquake.reports.fuzz.views import fuzz_facts
 from tests.support.request_bugs import (
     FeedScanSkipsLocks,
     FeedSkipsOnePhase,

@@ -20,8 +20,8 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, judge_run
-from quorumquake.reports.measures import measure
-from quorumquake.reports.statistics import overview
+from quorumquake.reports.statistics.measures import measure
+from quorumquake.reports.statistics.overview import overview
 from tests.harness.features.epochs.runs import Run
 from tests.support.forked import quorumquake
 

@@ -1,1 +1,0 @@
-"""The records that campaigns keep of their outcomes. They lie below ``reports``, which only shows them."""

@@ -1,0 +1,43 @@
+"""The story of an anomaly of the log backup: the flushes of the stores, from their logs."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorumquake.checkers.incidents.gist import gist_sentence
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.reports.servers.node_logs import NodeLogs
+from quorumquake.reports.stalls.repeats import add_repeats, warning_repeats
+from quorumquake.reports.story.events import lines_naming
+from quorumquake.reports.story.model import Step, Story
+
+_STALLED: Final = "stalled-checkpoint"
+OF_LOG_BACKUP: Final = ("log-backup-", _STALLED)  # begin the names of its anomalies
+_BEFORE_NS: Final = 25 * SECOND  # two flushes
+_LINES: Final = 40
+_CENTRAL: Final = 8
+_EVENTS: Final = {
+    "backup stream trigger flush task": "began a flush of the log backup",
+    "backup steam do flush fail": "failed to flush",  # spelled as in TiKV
+    "log backup flush done": "finished a flush",
+    "Notifying the flush result": "announced its checkpoints",
+    "Welcome to TiKV": "started",
+}
+
+
+def add_flushes(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
+    """Fill a story with the last flushes of the store that the anomaly names, or else of all stores."""
+    store = anomaly.about.node
+    since_ns = (anomaly.start_ns or 0) - _BEFORE_NS
+    lines = lines_naming(logs, _EVENTS, anomaly.end_ns or 0)
+    story.sentence = gist_sentence(anomaly)
+    story.logs = [each for each in lines if each.time >= since_ns and (not store or each.node == store)][-_LINES:]
+    story.steps = [
+        Step(line.time, line.node, words, is_central=line in story.logs[-_CENTRAL:], is_from_log=True)
+        for line in story.logs
+        for message, words in _EVENTS.items()
+        if message in line.text
+    ]
+    if anomaly.name == _STALLED:
+        add_repeats(story, warning_repeats(logs, anomaly, about="backup|flush|checkpoint"))

@@ -1,0 +1,1 @@
+"""What all commands with many runs show: the outcomes of trials, their findings, and output for CI."""

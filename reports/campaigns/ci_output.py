@@ -1,0 +1,162 @@
+"""The outcomes of many runs for CI systems: as JUnit XML, and as annotations and a summary on GitHub."""
+
+from __future__ import annotations
+
+import os
+import sys
+import xml.etree.ElementTree as ET
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import escaped, printable, upper_first
+from quorumquake.reports.campaigns.many_runs import (
+    bugs_lines,
+    effort_facts,
+    known_in,
+    outcomes_headline,
+    reported_in,
+    reported_phrase,
+    runs_headline,
+    shown_warnings,
+)
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.drill.junit import add_rows
+from quorumquake.reports.terminal.console import table_row, text_cell
+from quorumquake.reports.words.known import known_labels
+
+_TEXT: Final = 1_000  # characters of an explanation
+_ANNOTATIONS: Final = 10  # GitHub shows no more of a step
+_WORST: Final = ("anomaly", "broken limit", "failed", "unknown", "interrupted")  # the worst first
+
+
+def junit(outcomes: Mapping[str, RunOutcome], tested: str = "") -> bytes:
+    """Return the outcomes in the XML format of JUnit, which most CI systems read.
+
+    Each entry of ``--known`` is a skipped test, because CI systems list those: so a known bug is not forgotten.
+    Each finding that is only reported is a skipped test, too. So is each run that a budget has dropped. Each row of
+    a drill is a test. The properties of the suite have ``tested``, which names the cluster, and the servers' versions.
+    """
+    suite = ET.Element("testsuite", name="quorumquake", tests=str(len(outcomes)))
+    if facts := _tested_facts(outcomes, tested):
+        properties = ET.SubElement(suite, "properties")
+        for name, fact in facts.items():
+            ET.SubElement(properties, "property", name=name, value=fact)
+    for name, outcome in outcomes.items():
+        case = ET.SubElement(
+            suite, "testcase", classname="quorumquake", name=printable(name), time=f"{outcome.took_s:.1f}"
+        )
+        if outcome.code != ExitCode.VALID:
+            tag = "failure" if outcome.code == ExitCode.ANOMALY else "error"
+            problem = ET.SubElement(case, tag, type=outcome.verdict, message=printable(outcome.headline, _TEXT))
+            problem.text = f"{printable(outcome.summary, _TEXT)}\n{printable(outcome.report, _TEXT)}"
+        lines = [printable(outcome.headline, _TEXT)] if outcome.code == ExitCode.VALID and outcome.assumed else []
+        if lines := lines + _remarks(outcome):
+            ET.SubElement(case, "system-out").text = "\n".join(lines)
+        if outcome.drill:
+            add_rows(suite, name, outcome.drill)
+        for run in outcome.dropped or ():
+            case = ET.SubElement(suite, "testcase", classname="quorumquake", name=printable(run), time="0")
+            ET.SubElement(case, "skipped", type="budget", message=printable(outcome.summary, _TEXT))
+    reported = reported_in(outcomes.values())
+    for each in reported:
+        name = printable(f"{each.status}: {each.title}", _TEXT)
+        case = ET.SubElement(suite, "testcase", classname="quorumquake.reported", name=name, time="0")
+        message = f"{reported_phrase(each.finding)}; {each.where}"
+        ET.SubElement(case, "skipped", type="reported", message=message).text = printable(each.finding.summary, _TEXT)
+    skipped = [(entry, entry.problem() or entry.words(len(outcomes))) for entry in known_in(outcomes.values())]
+    for entry, message in skipped:
+        case = ET.SubElement(suite, "testcase", classname="quorumquake.known", name=f"known: {entry.name}", time="0")
+        ET.SubElement(case, "skipped", type="known", message=escaped(message)).text = entry.example
+    suite.set("tests", str(len(suite.findall("testcase"))))
+    suite.set("skipped", str(len(suite.findall("testcase/skipped"))))
+    suite.set("failures", str(len(suite.findall("testcase/failure"))))
+    suite.set("errors", str(len(suite.findall("testcase/error"))))
+    return ET.tostring(suite, encoding="utf-8", xml_declaration=True)
+
+
+def _tested_facts(outcomes: Mapping[str, RunOutcome], tested: str) -> dict[str, str]:
+    """Return by name what was tested, and which versions real servers have reported."""
+    facts = {"tested": tested, "versions": effort_facts(outcomes.values()).get("versions", "")}
+    return {name: printable(fact, _TEXT) for name, fact in facts.items() if fact}
+
+
+def annotate_github(
+    outcomes: Mapping[str, RunOutcome], tested: str = "", limits: Mapping[str, str] | None = None
+) -> None:
+    """In a job of GitHub Actions, annotate it with the worst runs, and add a table of all runs to its summary.
+
+    The summary also has ``tested``, which names the cluster, and the ``limits`` of a gate with their worst figures.
+    """
+    if os.environ.get("GITHUB_ACTIONS") != "true":
+        return
+    bad = [(name, outcome) for name, outcome in outcomes.items() if outcome.code != ExitCode.VALID]
+    bad.sort(key=lambda run: _WORST.index(run[1].verdict))
+    for number, (name, outcome) in enumerate(bad[:_ANNOTATIONS], start=1):
+        text = printable(outcome.summary, _TEXT)
+        if number == _ANNOTATIONS < len(bad):
+            others = runs_headline([each.verdict for _, each in bad[number:]])
+            text += f"\nThe summary of the job also lists {others}."
+        _annotate("error", f"{name}: {outcome.headline}", text)
+    for each in reported_in(outcomes.values()):
+        _annotate("warning", f"{reported_phrase(each.finding)}; {each.where}", printable(each.finding.summary, _TEXT))
+    entries = known_in(outcomes.values())
+    for warning in filter(None, (entry.warning() for entry in entries)):
+        _annotate("warning", "known anomalies", escaped(warning))
+    if path := os.environ.get("GITHUB_STEP_SUMMARY"):
+        with Path(path).open("a", encoding="utf-8") as file:
+            file.write("\n".join([*_summary_lines(outcomes, tested, limits or {}), "", ""]))
+
+
+def _summary_lines(outcomes: Mapping[str, RunOutcome], tested: str, limits: Mapping[str, str]) -> list[str]:
+    lines = [f"### {outcomes_headline(outcomes)}", ""]
+    for name, fact in _tested_facts(outcomes, tested).items():
+        lines += [f"{upper_first(name)}: {text_cell(fact)}", ""]
+    lines += ["| run | verdict | why |", "|---|---|---|"]
+    for name, outcome in outcomes.items():
+        known = known_labels(outcome.known)
+        caveats = [f"known: {known}", *outcome.assumed] if known else outcome.assumed
+        why = caveats if outcome.code == ExitCode.VALID and not outcome.dropped else [_why(outcome)]
+        lines.append(_row(name, outcome.verdict, "; ".join([*why, *_remarks(outcome)])))
+    if rows := [*(_row(text, figure) for text, figure in limits.items()), *_limits_of_drills(outcomes)]:
+        lines += ["", "| limit | measured |", "|---|---|", *rows]
+    if entries := known_in(outcomes.values()):
+        lines += ["", "| known | |", "|---|---|"]
+        lines += [_row(each.name, each.problem() or each.words(len(outcomes))) for each in entries]
+    for line in bugs_lines(outcomes.values()):
+        lines += ["", f"Known bugs: {text_cell(printable(line, _TEXT))}"]
+    return lines
+
+
+def _limits_of_drills(outcomes: Mapping[str, RunOutcome]) -> list[str]:
+    return [
+        _row(f"{name}: {limit.text}", f"{limit.verdict}: {limit.why}")
+        for name, outcome in outcomes.items()
+        for limit in (outcome.drill.limits if outcome.drill else ())
+    ]
+
+
+def _why(outcome: RunOutcome) -> str:
+    """Return why a run is not valid. An anomaly begins with its headline, as on the terminal."""
+    return f"{outcome.headline}. {outcome.summary}" if outcome.verdict == "anomaly" else outcome.summary
+
+
+def _row(*texts: str) -> str:
+    return table_row(text_cell(printable(text, _TEXT)) for text in texts)
+
+
+def _annotate(level: str, title: str, text: str) -> None:
+    """Print a command for GitHub, which ``say`` would turn into text."""
+    title = _escape(printable(title, _TEXT)).replace(":", "%3A").replace(",", "%2C")
+    print(f"::{level} title={title}::{_escape(text)}", file=sys.stderr, flush=True)  # noqa: T201
+
+
+def _escape(text: str) -> str:
+    return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
+
+
+def _remarks(outcome: RunOutcome) -> list[str]:
+    """Return a phrase for each broken rule that a run only reports, and for each of its warnings."""
+    warnings = [printable(f"{each.name}: {each.text}", _TEXT) for each in shown_warnings(outcome)]
+    return [*map(reported_phrase, outcome.reported or ()), *warnings]

@@ -1,0 +1,79 @@
+"""The list of findings that each search shows: first lines on the terminal, tests for JUnit, and a page."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count, printable, upper_first
+from quorumquake.reports.campaigns.listed import ListedFinding, new_first
+from quorumquake.reports.terminal.first_screen import FirstScreen, fit
+from quorumquake.reports.terminal.text_page import Page
+from quorumquake.reports.words.advice import advice_on
+from quorumquake.reports.words.known_matches import KnownEntry
+
+_WIDTH: Final = 68  # of a line beside its status, on a terminal of 80 columns
+_LINES: Final = 2  # of a finding
+
+
+def add_finding_lines(page: Page, findings: Sequence[ListedFinding]) -> None:
+    """Add a sentence for each finding, new ones first, and a line that names the known bug which it is like."""
+    for each in new_first(findings):
+        for number, line in enumerate(_lines(each.sentence, each.extent, _LINES)):
+            page.verbatim("" if number else each.status, line)
+        if each.finding.recognised and not each.is_accepted:
+            page.verbatim("", printable(each.finding.recognised.brief, _WIDTH))
+
+
+def add_finding_notices(screen: FirstScreen, findings: Sequence[ListedFinding]) -> None:
+    """Add a sentence for each finding that is not accepted, new ones first."""
+    for each in new_first(findings):
+        if not each.is_accepted:
+            like = f"; {each.finding.recognised.brief}" if each.finding.recognised else ""
+            reported = ", only reported" if each.finding.only_reported else ""
+            most = _LINES + bool(like and each.status == "new")  # a resemblance must not crowd out what is new
+            for number, line in enumerate(_lines(each.sentence, f"{each.extent}{reported}{like}", most)):
+                screen.notice("" if number else each.status, line, 1)
+
+
+def _lines(sentence: str, remark: str, most: int) -> list[str]:
+    """Fit a sentence and a remark in brackets into ``most`` lines. A very long remark gets more, and is not cut."""
+    ending = printable(f"({remark})", 3 * _WIDTH)
+    if len(whole := fit(f"{sentence} {ending}", _WIDTH, most + 1)) <= most:
+        return whole
+    if len(ending) > _WIDTH:
+        return [*fit(sentence, _WIDTH, most - 1), *fit(ending, _WIDTH, 4)]
+    return fit(sentence, _WIDTH, most, ending)
+
+
+def add_leading_finding(screen: FirstScreen, findings: Sequence[ListedFinding], code: ExitCode) -> None:
+    """Explain the first finding that causes the exit code of a search, and add the command that repeats it."""
+    causes = [each for each in new_first(findings) if each.code == code != ExitCode.VALID]
+    if not causes:
+        return
+    first = causes[0]
+    screen.incident("incident" if code == ExitCode.ANOMALY else "why", upper_first(first.finding.summary), 5)
+    if code == ExitCode.UNKNOWN:
+        screen.incident("next", advice_on([first.finding.summary])[0], 2)
+    screen.verbatim("repeat", first.repeat)
+
+
+def add_known_notices(screen: FirstScreen, entries: Sequence[KnownEntry], trial: str = "") -> None:
+    """Add one line for each accepted bug that showed, and for each entry that needs attention.
+
+    ``trial`` is the noun for one trial of a campaign, such as ``round``; empty for one run.
+    """
+    for entry in entries:
+        if entry.covers:
+            where = f", in {count(entry.runs, trial)}" if trial else ""
+            screen.notice("accepted" if trial else "known", _known_words(entry, where), 2)
+        screen.notice("warning", entry.warning())
+
+
+def _known_words(known: KnownEntry, where: str) -> str:
+    entry = known.entry
+    if entry.until:
+        return f"{known.name}{where}, until {entry.until}"
+    has_bug_report = entry.label != entry.link
+    return f"{entry.label}{where}: {entry.text}" if has_bug_report else f"{entry.text}{where}"

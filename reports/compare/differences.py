@@ -1,0 +1,173 @@
+"""Decides what differs between the runs of two releases, A and B: the verdicts and the measured numbers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count, listed
+from quorumquake.reports.compare.change import (
+    geometric_mean,
+    is_more_frequent,
+    measure_change,
+    medians,
+    seeds_needed,
+)
+from quorumquake.reports.compare.lockstep import LockstepSearches
+from quorumquake.reports.compare.result import (
+    AFTER,
+    BETTER,
+    ERROR,
+    LABELS,
+    SAME,
+    SEEDS,
+    THROUGHPUT,
+    TOO_FEW,
+    WORSE,
+    AnomalyCount,
+    ComparedRun,
+    Comparison,
+    Difference,
+    KnownCount,
+    Side,
+    UpgradeRuns,
+)
+
+
+def compare_sides(
+    a: Side,
+    b: Side,
+    notes: Sequence[str] = (),
+    *,
+    is_cost: bool = False,
+    upgrade: UpgradeRuns | None = None,
+    lockstep: LockstepSearches | None = None,
+    optional: Collection[str] = (),
+) -> Comparison:
+    """Compare the measures and anomalies of two sides that did the same tests, and decide whether B is worse.
+
+    Equal releases seem to differ with probability ``ERROR``.
+
+    ``upgrade`` adds the findings of runs with a rolling upgrade, and ``lockstep`` those of single requests. ``notes``
+    and ``is_cost`` are passed on to the result, and do not affect the verdict. Each measure of either side must be
+    judged, except the ``optional`` ones, which get a note.
+    """
+    measures = _measures(a, b)
+    common = [name for name in measures if _by_seed(a, b, name)]
+    names = sorted({name for side in (a, b) for run in side.runs for name in run.anomalies})
+    error = ERROR / max(len(common) + len(names), 1)
+    differences = [_difference(name, _by_seed(a, b, name), error) for name in common]
+    anomalies = [_anomaly(name, _seeds_with(name, a), _seeds_with(name, b), error) for name in names]
+    worse = [f"{'more often' if each.a else 'a new anomaly,'} {each.name}" for each in anomalies if each.state == WORSE]
+    worse += [f"{each.label} ({each.percent})" for each in differences if each.state == WORSE]
+    needed = max(SEEDS, seeds_needed(error))
+    undecided = _without_verdict(b) + _unjudged(
+        a, b, [it for it in measures if it not in optional], differences, needed
+    )
+    judged = {each.measure for each in differences if each.state != TOO_FEW}
+    if rare := [name.removeprefix(AFTER) for name in measures if name in optional and name not in judged]:
+        notes = [*notes, f"Too few seeds drew these faults to judge the recovery after them: {listed(rare)}."]
+    if upgrade:
+        found = sorted({name for run in upgrade.runs for name in run.anomalies})
+        worse += [f"{name} during the upgrade" for name in found]
+        if open_runs := [run for run in upgrade.runs if run.verdict in ("unknown", "failed")]:
+            undecided.append(f"{count(len(open_runs), 'run')} of the upgrade ended without a verdict.")
+    if lockstep:
+        worse += lockstep.worse
+        undecided += filter(None, [lockstep.undecided])
+    shared = [each.name for each in anomalies if each.a and each.b]
+    return Comparison(
+        code=ExitCode.ANOMALY if worse else ExitCode.UNKNOWN if undecided else ExitCode.VALID,
+        worse=worse,
+        undecided=undecided,
+        notes=[*([f"Both sides have runs with {listed(shared)}."] if shared else []), *notes],
+        a=a,
+        b=b,
+        anomalies=anomalies,
+        differences=differences,
+        known=_known(a.runs, b.runs, upgrade.runs if upgrade else []),
+        upgrade=upgrade,
+        is_cost=is_cost,
+        lockstep=lockstep,
+    )
+
+
+def _measures(a: Side, b: Side) -> list[str]:
+    """Return the measures that any run has, in the order of the table."""
+    names = {name for side in (a, b) for run in side.runs for name in run.measures}
+    return [*(name for name in LABELS if name in names), *sorted(name for name in names if name.startswith(AFTER))]
+
+
+def _by_seed(a: Side, b: Side, measure: str) -> list[tuple[list[float], list[float]]]:
+    """Return a value of A and B for each seed, in groups of seeds that did the same tests.
+
+    Runs with the same seed have the same faults, so they are not independent: their geometric mean counts once.
+    """
+    groups: dict[tuple[str, ...], tuple[list[float], list[float]]] = {}
+    for number, side in enumerate((a, b)):
+        seeds: dict[int, list[ComparedRun]] = {}
+        for run in side.runs:
+            if measure in run.measures:
+                seeds.setdefault(run.seed, []).append(run)
+        for runs in seeds.values():
+            tests = tuple(sorted({run.test for run in runs}))
+            value = geometric_mean([run.measures[measure] for run in runs])
+            groups.setdefault(tests, ([], []))[number].append(value)
+    return [values for values in groups.values() if all(values)]
+
+
+def _difference(measure: str, groups: Sequence[tuple[list[float], list[float]]], error: float) -> Difference:
+    change = measure_change(groups, error)
+    state = TOO_FEW
+    if change.low is not None and change.high is not None:
+        rose, fell = change.low > 1, change.high < 1
+        state = SAME if not rose and not fell else WORSE if rose != (measure == THROUGHPUT) else BETTER
+    return Difference(measure, *medians(groups), change, state)
+
+
+def _seeds_with(anomaly: str, side: Side) -> tuple[int, int]:
+    """Return the number of seeds that led to an anomaly, and that of all seeds."""
+    return len({run.seed for run in side.runs if anomaly in run.anomalies}), len({run.seed for run in side.runs})
+
+
+def _known(*sides: Sequence[ComparedRun]) -> list[KnownCount]:
+    counts = [Counter(name for run in runs for name in run.known) for runs in sides]
+    return [KnownCount(name, *(count[name] for count in counts)) for name in sorted(set().union(*counts))]
+
+
+def _anomaly(name: str, a: tuple[int, int], b: tuple[int, int], error: float) -> AnomalyCount:
+    """Rate side B as worse, better or the same for an anomaly, at the significance level ``error``.
+
+    ``a`` and ``b`` are (seeds with the anomaly, all seeds). If A never had it, one seed of B is enough.
+    """
+    is_worse = not a[0] or is_more_frequent(*a, *b, error)
+    state = WORSE if is_worse else BETTER if is_more_frequent(*b, *a, error) else SAME
+    return AnomalyCount(name, a[0], b[0], state)
+
+
+def _without_verdict(b: Side) -> list[str]:
+    reasons: list[str] = []
+    if unknown := [run for run in b.runs if run.verdict == "unknown"]:
+        reasons.append(f"{count(len(unknown), 'run')} of B ended without a verdict.")
+    ended = {run.test for run in b.runs if run.verdict != "failed"}
+    if missing := sorted({run.test for run in b.runs} - ended):
+        reasons.append(f"No run of B has ended for this test: {missing[0]}.")
+    return reasons
+
+
+def _unjudged(a: Side, b: Side, measures: Sequence[str], differences: Sequence[Difference], needed: int) -> list[str]:
+    """Say which of these measures only one side has for some test, and which have too few seeds."""
+    reasons: list[str] = []
+    of_a, of_b = ({(name, run.test) for run in side.runs for name in run.measures} for side in (a, b))
+    for side, only in (("A", of_a - of_b), ("B", of_b - of_a)):
+        if found := [(name, test) for name in measures for own, test in sorted(only) if own == name]:
+            labels = listed(list(dict.fromkeys(LABELS.get(name, name) for name, _ in found)))
+            reasons.append(f"Only {side} has measured {labels}, as in the test {found[0][1]!r}.")
+    judged = {each.measure for each in differences if each.state != TOO_FEW}
+    shared = {name for name, _ in of_a & of_b}
+    few = [LABELS.get(name, name) for name in measures if name in shared and name not in judged]
+    if few or not judged:
+        advice = f" in {listed(few)}: add seeds" if judged else f": use at least {needed} for each release"
+        reasons.append(f"There are too few seeds to measure a change{advice}.")
+    return reasons

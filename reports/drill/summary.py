@@ -1,0 +1,111 @@
+"""Takes the figures of a drill from the tables of its repeats, and sums them up."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Sequence
+from statistics import median
+
+from quorumquake.harness.core.text import duration
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.records.drill.table import FAILURES, Down, Row, Transfers
+from quorumquake.reports.drill.result import COLUMNS, FailureSummary, Figure, Repeat, Summary, Unit
+
+
+def figure_of(row: Row, column: str) -> Figure | None:
+    """Return a figure of a row, by its key in ``COLUMNS``; None if it is unknown."""
+    if row.state != "measured":
+        return None
+    if down := down_of(row, column):
+        return Figure(down.seconds.least, down.seconds.most if down.state in ("none", "failover") else None)
+    if column == "whole-again":
+        return row.whole_again and Figure(row.whole_again.least, row.whole_again.most)
+    service = row.service
+    exact = {
+        "lost": row.lost and row.lost.count,
+        "in-doubt": row.in_doubt and row.in_doubt.count,
+        "failed": service.failed / service.due if service and service.due else None,
+        "slow": service and service.p99,
+    }.get(column)
+    return None if exact is None else Figure(exact, exact)
+
+
+def down_of(row: Row, column: str) -> Down | None:
+    """Return the outage behind ``down`` or ``reads-down``; None for other columns."""
+    return {"down": row.down, "reads-down": row.reads_down}.get(column)
+
+
+def rows_of(repeats: Sequence[Repeat], failure: str) -> list[Row]:
+    """Return the row of a failure in each repeat. It is unknown in a repeat that does not have it."""
+    return [_row_of(each, failure) for each in repeats]
+
+
+def _row_of(repeat: Repeat, failure: str) -> Row:
+    if repeat.table is None:
+        return Row(failure, "unknown", "the run ended without a table")
+    missing = Row(failure, "unknown", "the run did not have this failure")
+    return next((row for row in repeat.table.rows if row.failure == failure), missing)
+
+
+def known_losses(repeats: Sequence[Repeat]) -> Transfers:
+    """Add up the lost transfers. If one run of a seed has no audit, the rows of its other runs still count."""
+    tables = [each.table for each in repeats if each.table]
+    losses = [lost for table in tables for lost in ([table.lost] if table.lost else [row.lost for row in table.rows])]
+    return Transfers(sum(each.count for each in losses if each), sum(each.money for each in losses if each))
+
+
+def figures_of(rows: Sequence[Row], column: str) -> list[Figure]:
+    """Return the known figures of these rows in a column."""
+    return [figure for row in rows if (figure := figure_of(row, column))]
+
+
+def summary_of(rows: Sequence[Row], column: str) -> Summary | None:
+    """Return the median and the range of a column; None if no row has the figure."""
+    figures = figures_of(rows, column)
+    if not figures:
+        return None
+
+    def bounds(choose: Callable[[list[float]], float]) -> Figure:
+        most = choose([each.upper for each in figures])
+        return Figure(choose([each.least for each in figures]), None if math.isinf(most) else most)
+
+    states = Counter(down.state for row in rows if row.state == "measured" and (down := down_of(row, column)))
+    return Summary(len(figures), bounds(median), bounds(min), bounds(max), dict(states.items()))
+
+
+def summarise(repeats: Sequence[Repeat], named: Sequence[str] = ()) -> list[FailureSummary]:
+    """Return a summary for each failure that a repeat has, or that is ``named``."""
+    found = [row.failure for each in repeats if each.table for row in each.table.rows]
+    return [_summarise(rows_of(repeats, name)) for name in dict.fromkeys([*found, *named]) if name in FAILURES]
+
+
+def _summarise(rows: Sequence[Row]) -> FailureSummary:
+    states = {row.state for row in rows}
+    lacking = [row for row in rows if row.state != "measured"]
+    why = next((row.why for row in lacking if row.state == "unknown"), lacking[0].why if lacking else "")
+    if len(states) > 1:
+        why = f"not measured in {len(lacking)} of {len(rows)} repeats: {why}"
+    return FailureSummary(
+        failure=rows[0].failure,
+        state=rows[0].state if len(states) == 1 else "unknown",
+        why=why,
+        measured=len(rows) - len(lacking),
+        columns={column: summary for column in COLUMNS if (summary := summary_of(rows, column))},
+    )
+
+
+def amount_words(amount: float, unit: Unit) -> str:
+    """Format an amount with its unit: ``12.3 s``, ``4.5%``, ``3 transfers``."""
+    if unit == "seconds":
+        return duration(round(amount * SECOND)) if amount else "0 s"
+    return f"{amount * 100:.3g}%" if unit == "share" else f"{amount:,.10g} transfer{'' if amount == 1 else 's'}"
+
+
+def figure_words(figure: Figure, unit: Unit) -> str:
+    """Format a figure with its bounds: ``12.3 s to 12.5 s``, ``at least 30 s``."""
+    least = amount_words(figure.least, unit)
+    if figure.most is None:
+        return f"at least {least}"
+    most = amount_words(figure.most, unit)
+    return most if most == least else f"{least} to {most}" if figure.least else f"at most {most}"

@@ -1,0 +1,1 @@
+"""What reports say about the epochs of a long run."""

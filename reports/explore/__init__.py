@@ -1,0 +1,1 @@
+"""The results of ``explore``, simulated or in rounds on real servers, and how they are shown."""

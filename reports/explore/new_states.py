@@ -1,0 +1,67 @@
+"""How many new states the rounds of a search have reached, so that a user sees when to stop it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import accumulate
+from typing import Any, Final
+
+from markupsafe import Markup
+
+from quorumquake.harness.core.text import count
+from quorumquake.reports.explore.rounds import RoundProgress
+from quorumquake.reports.figures.plots import INK, OKAY, figure_of
+
+_FEWEST_ROUNDS: Final = 8  # that show a trend
+
+
+def trend(rounds: Sequence[RoundProgress]) -> str:
+    """Say in a sentence what the last quarter of the rounds has added."""
+    states = count(sum(each.new_states for each in rounds), "state")
+    if len(rounds) < _FEWEST_ROUNDS:
+        return f"{count(len(rounds), 'round')} reached {states}; a trend needs {_FEWEST_ROUNDS} rounds."
+    last = rounds[-(len(rounds) // 4) :]
+    if added := sum(each.new_states for each in last):
+        return f"The last {len(last):,} rounds added {added:,} of {states}."
+    return f"The last {len(last):,} rounds added nothing to the {states}: stop, or search with other options."
+
+
+def workload_shares(rounds: Sequence[RoundProgress]) -> str:
+    """Return each workload's share of the testing time, the largest first."""
+    seconds: dict[str, float] = {}
+    for each in rounds:
+        seconds[each.workload] = seconds.get(each.workload, 0) + each.testing_s
+    ranked = sorted(seconds.items(), key=lambda pair: -pair[1])
+    return ", ".join(f"{own_s / sum(seconds.values()):.0%} {name}" for name, own_s in ranked if own_s) or "none"
+
+
+def progress_section(rounds: Sequence[RoundProgress]) -> dict[str, Any]:
+    """Return the values for the template of a search that has at least one round."""
+    rows = [
+        (each.number, each.workload, each.faults or "none", _verdict(each), f"{each.new_states:,}") for each in rounds
+    ]
+    return {"trend": trend(rounds), "figure": _figure(rounds), "rows": rows}
+
+
+def _verdict(ended: RoundProgress) -> str:
+    return f"{ended.verdict}; {ended.permitted_loss}" if ended.permitted_loss else ended.verdict
+
+
+def _figure(rounds: Sequence[RoundProgress]) -> Markup:
+    minutes = list(accumulate((each.testing_s + each.overhead_s) / 60 for each in rounds))
+    added = [each.new_states for each in rounds]
+
+    def draw(total: Any, new: Any) -> None:
+        total.set_title("states so far")
+        total.plot(minutes, list(accumulate(added)), color=INK, marker="o", markersize=3)
+        total.yaxis.get_major_locator().set_params(integer=True, min_n_ticks=1)
+        new.set_title("new states of each round")
+        new.vlines(minutes, 0, added, color=OKAY, linewidth=min(8, 300 / len(rounds)))
+        new.set_yscale("symlog", linthresh=1, linscale=0.3)  # the first round would dwarf all others
+        new.set_ylim(0, 2 * max(*added, 1))
+        for axes in (total, new):
+            axes.set_xlim(0, max(1.02 * minutes[-1], 1))
+            axes.xaxis.set_major_formatter("{x:g} min")
+            axes.yaxis.set_major_formatter("{x:,.0f}")
+
+    return figure_of("progress", "The states of the search over the time of its rounds", [1.8, 1.3], draw)

@@ -1,0 +1,1 @@
+"""The result of ``fuzz``, and how it is shown."""

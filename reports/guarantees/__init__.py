@@ -1,0 +1,1 @@
+"""The result of ``guarantees``, and how it is shown."""

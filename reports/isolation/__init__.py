@@ -1,0 +1,1 @@
+"""The result of ``isolation``, and how it is shown."""

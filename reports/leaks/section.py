@@ -1,0 +1,79 @@
+"""The report's section on the stores' resources: what they have given back, and what they used over time."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, Final
+
+from markupsafe import Markup
+
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.text import listed, printable, upper_first
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.leaks import HOLDINGS, USAGE
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.usage import IN_BYTES, MEASURES, Usage
+from quorumquake.reports.figures import plots
+from quorumquake.reports.words.advisory import finding_sentence
+
+_STYLES: Final = [
+    (colour, dashes) for dashes in ("-", "--", ":") for colour in (plots.OKAY, plots.FAILED, plots.UNSURE, plots.INK)
+]
+_POINTS: Final = 400  # of a curve
+_TEMPLATE: Final = """
+{% for each in found %}<p><b>Leak.</b> {{ each }}</p>{% endfor %}
+{% if rows %}
+{{ parts.table(["an idle store must not keep", "stores that gave it back", "stores not judged"], rows) }}
+{% endif %}
+{% if figure %}<div class="scroll">{{ figure(seen.causes) }}</div>
+<p class="caption">These curves decide no verdict: caches grow, and a restart resets all but the disk. A store is not
+measured while it is down, and no disk while any has a fault.</p>{% endif %}
+"""
+
+
+def leak_sections(results: Results, folder: RunFolder) -> list[Section]:
+    """Return the section, if the run has measured its stores."""
+    if not (leaks := results.leaks):
+        return []
+    samples: list[Usage] = []
+    with contextlib.suppress(UsageError):  # the check has warned of it
+        samples = [each for each in USAGE.read(folder) if isinstance(each, Usage)]
+    rows = [
+        (holding.noun, listed(leaks.released.get(name, ["none"])), leaks.not_judged.get(name, "none"))
+        for name, holding in HOLDINGS.items()
+    ]
+    values = {
+        "found": list(map(finding_sentence, leaks.found)),
+        "rows": rows if leaks.released or leaks.found else [],
+        "figure": partial(_figure, samples) if samples else None,
+    }
+    gist = f"{upper_first(leaks.advisory().totals)}."
+    return [Section("leaks", "Leaks and resources", gist, _TEMPLATE, values, is_open=bool(leaks.found))]
+
+
+def _figure(samples: Sequence[Usage], faults: Sequence[InjectedFault]) -> Markup:
+    measures = [name for name in MEASURES if any(getattr(each, name) is not None for each in samples)]
+    nodes = sorted({each.node for each in samples})
+
+    def draw(*axes: Any) -> None:
+        for measure, curves in zip(measures, axes, strict=True):
+            unit = 1e6 if measure in IN_BYTES else 1
+            for node, (colour, dashes) in zip(nodes, itertools.cycle(_STYLES)):
+                own = [each for each in samples if each.node == node and getattr(each, measure) is not None]
+                own = own[:: 1 + len(own) // _POINTS]
+                times, amounts = [each.time / SECOND for each in own], [getattr(each, measure) / unit for each in own]
+                curves.plot(times, amounts, dashes, color=colour, linewidth=1.2, label=printable(node, 20))
+            curves.set_title(f"{MEASURES[measure]}{', in MB' if measure in IN_BYTES else ''}")
+            curves.set_ylim(bottom=0)
+        plots.add_legend(axes[0])
+        plots.share_time(axes, faults, max(each.time for each in samples), shade=axes)
+
+    if not measures:
+        return Markup()
+    return plots.figure_of("usage", "What each store used over the time of the run", [1.1] * len(measures), draw)

@@ -1,0 +1,103 @@
+"""Incidents and the anomalies that prove them, as the report shows them."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+from urllib.parse import quote
+
+import msgspec
+
+from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.verdict import Anomaly, Edge, Incident
+from quorumquake.harness.history.history import History
+from quorumquake.harness.records.results import Results
+from quorumquake.reports.servers.node_logs import LogWindow, LogWindows
+from quorumquake.reports.upgrade.words import anomaly_words
+from quorumquake.reports.words.faults import in_force_words
+from quorumquake.reports.words.operations import OpView, Traces, views
+from quorumquake.reports.words.verdicts import describe_anomaly, leading_first, split_explanation
+
+_EXPLAINED: Final = 40  # anomalies with all their operations; the others have their explanation only
+_STEPS: Final = 40  # operations of one anomaly
+_LINKED: Final = 8  # operations of one incident
+_DESCRIPTION: Final = re.compile(r" \(index \d+, process [^()]*\)")  # of an operation, in an explanation
+
+
+class ShownAnomaly(msgspec.Struct):
+    """An anomaly with everything that the report shows of it.
+
+    Attributes:
+        title: its heading and the operations concerned.
+        gloss: what such an anomaly is.
+        intro: the explanation up to the steps.
+        steps: the operations, each with the edge of the cycle that leads to the next one.
+        conclusion: the explanation after the steps.
+        faults: when it happened, under which faults, and between which steps of an upgrade.
+        rules_out: the consistency models that it breaks.
+        logs: lines of the nodes' logs from that time.
+        anchor: the address on the page, if it is the first anomaly of its name.
+    """
+
+    title: str
+    gloss: str
+    intro: str
+    steps: list[tuple[OpView | None, Edge | None]]
+    left_out: int
+    conclusion: str
+    faults: str
+    rules_out: str
+    logs: list[LogWindow]
+    anchor: str = ""
+
+    @property
+    def ops(self) -> list[OpView]:
+        """The operations concerned."""
+        return [op for op, _ in self.steps if op]
+
+
+def show_incidents(history: History, results: Results, traces: Traces) -> list[tuple[Incident, list[OpView]]]:
+    """Return each incident (a problem as clients saw it, such as lost writes) with its first few operations."""
+    return [(each, list(views(history, each.ops[:_LINKED], traces).values())) for each in results.incidents]
+
+
+def show_anomalies(history: History, results: Results, logs: LogWindows, traces: Traces) -> list[ShownAnomaly]:
+    """Return all anomalies for the report, with explanations and log lines; the leading one first."""
+    found = leading_first(results)
+    shown = [_show_anomaly(history, each, logs, results, traces, number=number) for number, each in enumerate(found)]
+    names = [each.name for each in found]
+    for name in dict.fromkeys(names):
+        shown[names.index(name)].anchor = anchor_of(name)
+    return shown
+
+
+def anchor_of(anomaly: str) -> str:
+    """Return where a report has the first anomaly of this name. That of its headline is at the top, without one."""
+    return f"anomaly-{quote(anomaly, safe='', errors='replace')}"
+
+
+def _show_anomaly(
+    history: History, anomaly: Anomaly, logs: LogWindows, results: Results, traces: Traces, *, number: int
+) -> ShownAnomaly:
+    heading, gloss = describe_anomaly(anomaly.name)
+    intro, conclusion = split_explanation(anomaly)
+    ops = views(history, [*(edge.source for edge in anomaly.cycle), *anomaly.ops][: _STEPS * 2], traces)
+    steps: list[tuple[OpView | None, Edge | None]] = [(ops.pop(edge.source, None), edge) for edge in anomaly.cycle]
+    names = [op.label for op, _ in steps if op] + [op.label for op in ops.values()]
+    steps += [(op, None) for op in ops.values()]
+    names = names if len(names) <= 4 else [*names[:3], f"{len(names) - 3} more"]
+    if traces.seed:  # the cause is often in the trace of an operation that is not part of the proof
+        named = views(history, anomaly.about.further_ops[:_STEPS], traces)
+        steps += [(op, None) for index, op in named.items() if index not in {own.index for own, _ in steps if own}]
+    steps = steps if number < _EXPLAINED else []
+    return ShownAnomaly(
+        title=f"{heading}: {listed(names)}" if names else heading,
+        gloss=gloss,
+        intro=_DESCRIPTION.sub("", intro) if steps else anomaly.explanation,
+        steps=steps[:_STEPS],
+        left_out=max(len(steps) - _STEPS, 0),
+        conclusion=conclusion,
+        faults=" ".join(filter(None, (in_force_words(anomaly), anomaly_words(anomaly, results)))),
+        rules_out=listed(anomaly.rules_out),
+        logs=logs.of_operations([op for op, _ in steps[:_STEPS] if op]),
+    )

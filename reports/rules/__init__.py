@@ -1,0 +1,1 @@
+"""What reports say about the rules that the messages between stores must keep."""

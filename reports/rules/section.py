@@ -1,0 +1,55 @@
+"""What reports say about the rules that were checked on the messages between the stores."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from quorumquake.checkers.rules.catalogue import RULES
+from quorumquake.harness.core.broken_rule import Breach, BrokenRule
+from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.text import count, instant, printable
+from quorumquake.harness.records.results import Results
+
+_NAME: Final = 60  # characters
+
+
+def rule_heading(broken: BrokenRule) -> str:
+    """Return ``one-vote, broken 3 times``."""
+    return f"{printable(broken.label, _NAME)}, broken {'once' if broken.count == 1 else count(broken.count, 'time')}"
+
+
+def rule_sentence(broken: BrokenRule) -> str:
+    """Return what a rule demands; empty for the rule of a newer version."""
+    return f"The rule: {RULES[broken.rule]}" if broken.rule in RULES else ""
+
+
+def rule_remarks(broken: BrokenRule) -> list[str]:
+    """Return sentences on whether a broken rule is a known bug, or may be no defect of TiKV."""
+    return [*broken.doubts(), *([broken.recognised.sentence] if broken.recognised else [])]
+
+
+def message_lines(breach: Breach) -> list[str]:
+    """Return a line with the time for each message of a breach."""
+    return [f"{instant(each.time_ns)}  {each.text}" for each in breach.messages]
+
+
+def rule_sections(results: Results) -> list[Section]:
+    """Return the section of the HTML report; none if the run has no record of messages."""
+    if not (rules := results.rules):
+        return []
+    breaches = Counter[str]()
+    for each in rules.broken:
+        breaches[each.rule] += each.count
+    values = {
+        "rules": rules,
+        "broken": [(each, rule_heading(each), rule_sentence(each), rule_remarks(each)) for each in rules.broken],
+        "rows": [
+            (name, f"{each.checked:,}", f"{each.undecided:,}", f"{breaches[name]:,}")
+            for name, each in rules.counts.items()
+        ],
+        "sentences": RULES,
+    }
+    title, place = ("Broken rules", "after anomalies") if rules.broken else ("Rules", "after faults")
+    template = '{% include "rules/section.html.j2" %}'
+    return [Section("rules", title, rules.totals(), template, values, place, is_open=bool(rules.broken))]

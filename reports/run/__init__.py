@@ -1,0 +1,1 @@
+"""The report on one run or history: its page, its screens and its JSON. Start at ``html.py``."""

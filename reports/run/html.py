@@ -1,0 +1,310 @@
+"""The report of a run or a history: one HTML file that loads nothing. Only its timeline needs a script.
+
+The system under test made the values of operations, so they may be hostile. Every value passes ``printable`` and the
+template's escaping, and the page forbids itself to load anything, and to run any script but its own.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from markupsafe import Markup
+
+from quorumquake.checkers.client_library import CLIENT_CHECKERS, NOT_READ_BACK
+from quorumquake.checkers.crowding import doubted_in
+from quorumquake.checkers.incidents.node_names import node_names
+from quorumquake.checkers.models import is_model
+from quorumquake.checkers.run.outline import LongHistory, compared_reads
+from quorumquake.checkers.run.stats import Outage
+from quorumquake.checkers.run.write_outages import write_outage_in
+from quorumquake.cluster.sim.bugs.catalogue import BUGS
+from quorumquake.harness.config.cluster_choice import parse_cluster
+from quorumquake.harness.config.output_kinds import PAGE
+from quorumquake.harness.core.errors import EARLY_STOPS
+from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.text import duration, either
+from quorumquake.harness.core.verdict import code_of
+from quorumquake.harness.history.epoch_folder import EpochFolder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
+from quorumquake.harness.records.leaders import LeaderChange
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.stored.formats import Content
+from quorumquake.harness.stored.results import RESULTS_FILE
+from quorumquake.harness.stored.spec import SPEC_FILE
+from quorumquake.harness.system.parallel import compute_both
+from quorumquake.harness.system.tuning import no_garbage_collection
+from quorumquake.reports.epochs.section import (
+    anomalies_of,
+    epochs_figure,
+    epochs_section,
+    invalid_epochs,
+    sampled_errors,
+    slowest_faults,
+)
+from quorumquake.reports.figures.lanes import draw_timeline, window_around
+from quorumquake.reports.pages.bug_links import recognitions_in
+from quorumquake.reports.pages.proofs import show_anomalies, show_incidents
+from quorumquake.reports.pages.render import jinja_environment, render_page
+from quorumquake.reports.run.reads import reads_section
+from quorumquake.reports.run.sections import kind_rows, leaders_section, outage_rows, statistics_sections
+from quorumquake.reports.run.story import build_story
+from quorumquake.reports.servers.leaders import leader_moves, leader_terms, read_leaders
+from quorumquake.reports.servers.node_logs import LogWindows, NodeLogs
+from quorumquake.reports.statistics.overview import Overview, overview
+from quorumquake.reports.story.summary import beside_story, leads
+from quorumquake.reports.timeline.embed import build_explorer
+from quorumquake.reports.timeline.payload import PARALLEL_ENTRIES
+from quorumquake.reports.words.faults import earlier_outage_words, write_outage_words
+from quorumquake.reports.words.known_matches import entries_of
+from quorumquake.reports.words.leading import with_leading_first
+from quorumquake.reports.words.operations import OpView, Traces
+from quorumquake.reports.words.reach import missed_line
+from quorumquake.reports.words.run_facts import applied_command, applied_settings, run_facts
+from quorumquake.reports.words.verdicts import headline, leading_anomaly
+
+_FAULTS: Final = 200
+
+Sections = Callable[[Results, RunFolder], Sequence[Section]]  # returns what the features of a run add
+
+
+def write_run_report(
+    folder: RunFolder,
+    history: History,
+    sections: Sections,
+    *,
+    trace_url: str = "",
+    warning: str = "",
+    results: Results | None = None,
+) -> Path:
+    """Write ``report.html`` into a run folder and return its path.
+
+    Raises:
+        UsageError: the options or the results of the run are damaged.
+        EnvironmentFailure: the report cannot be written.
+    """
+    spec = SPEC_FILE.read(folder.spec, Content) or {}
+    results = results or RESULTS_FILE.read(folder.results, Results) or Results()
+    results.warnings += [warning] if warning else []
+    spec |= {"trace_url": trace_url} if trace_url else {}
+    added = sections(results, folder)
+    if isinstance(history, LongHistory):
+        page = _render_long_run(folder, results, history, spec, added)
+    else:
+        leaders = read_leaders(folder)
+        logs = NodeLogs.open(folder)
+        page = render_report(
+            results, history, spec, leaders, logs, facts=run_facts(folder), sections=added, folder=folder
+        )
+    write_whole(folder.report, page.encode())
+    return folder.report
+
+
+def write_epoch_report(epoch: EpochFolder, results: Results, history: History, sections: Sections) -> Path:
+    """Write the report on one epoch of a long run into its folder, and return its path."""
+    spec = SPEC_FILE.read(epoch.run.spec, Content)
+    facts = {"epoch": str(epoch.number), **run_facts(epoch.run)}
+    logs = NodeLogs.open(epoch.run)
+    added = sections(results, epoch.run)
+    page = render_report(
+        results, history, spec, (), logs, facts=facts, sections=added, folder=epoch.run, page=epoch.report
+    )
+    write_whole(epoch.report, page.encode())
+    return epoch.report
+
+
+def write_file_report(path: Path, results: Results, history: History) -> Path:
+    """Write the report on a history without a run folder next to its file, and return the path of the report.
+
+    Raises:
+        UsageError: another file has the name of the report.
+        EnvironmentFailure: the report cannot be written.
+    """
+    folder = path if path.is_dir() else path.parent if path.is_file() else Path()  # a pipe has no folder
+    page = folder / (f"{path.name}.html" if path.is_file() else REPORT)
+    PAGE.require_replaceable(page)
+    write_whole(page, render_report(results, history).encode())
+    return page
+
+
+@no_garbage_collection()
+def render_report(
+    results: Results,
+    history: History,
+    spec: Mapping[str, Any] | None = None,
+    leaders: Sequence[LeaderChange] = (),
+    logs: NodeLogs | None = None,
+    *,
+    facts: Mapping[str, str] | None = None,
+    sections: Sequence[Section] = (),
+    folder: RunFolder | None = None,
+    page: Path | None = None,
+) -> str:
+    """Return the report on a history of a run, or from any file that ``check`` takes, as HTML.
+
+    ``spec`` is the content of ``spec.json``, if there is one. ``facts`` are for the header, see ``run_facts``.
+    ``sections`` are what the features of the run add. ``folder`` has the evidence of the run. ``page`` is where the
+    report will be, unless that is the usual place in this folder.
+    """
+    spec = spec or {}
+    results = with_leading_first(results)
+    threads = _threads(spec)
+    seen = overview(history, threads)
+    windows = LogWindows(logs)
+    traces = Traces.of_run(spec)
+    story = build_story(folder, results, history)
+    evidence = show_anomalies(history, results, windows, traces)
+    make_explorer = functools.partial(
+        build_explorer,
+        history,
+        results,
+        threads=threads,
+        leaders=leaders,
+        logs=logs,
+        traces=traces,
+        names=node_names(spec.get("description"), history),
+        requests=RequestTrace(folder) if folder else None,
+        story=story,
+    )
+    statistics, explorer = compute_both(
+        lambda: statistics_sections(spec, history, seen, leaders),
+        make_explorer,
+        in_parallel=history.n >= PARALLEL_ENTRIES,
+    )
+    return _render(
+        results,
+        seen,
+        spec,
+        sections,
+        facts=facts or {},
+        incidents=show_incidents(history, results, traces),
+        evidence=evidence,
+        explorer=explorer,
+        script_hash=explorer.script_hash,
+        story=story,
+        **_timeline(history, results, evidence[0].ops if evidence else [], seen),
+        faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
+        logs_left_out=windows.full,
+        log_links=logs.links(page or folder.report) if logs and folder else {},
+        reads=reads_section(compared_reads(history, spec.get("zones"), results), spec),
+        epochs=None,
+        **statistics,
+    )
+
+
+def _render_long_run(
+    folder: RunFolder, results: Results, history: LongHistory, spec: Mapping[str, Any], sections: Sequence[Section]
+) -> str:
+    """Return the report on a run with epochs. It has no operations: the reports on single epochs have them."""
+    results = with_leading_first(results)
+    seen = overview(history, _threads(spec))
+    outline = history.outline
+    moves = leader_moves(leader_terms(read_leaders(folder)), seen.causes)
+    absent = ("all_steps", "window", "logs_left_out", "balances")
+    return _render(
+        results,
+        seen,
+        spec,
+        sections,
+        facts=run_facts(folder),
+        length_ns=seen.duration_ns,
+        incidents=[(msgspec.structs.replace(incident, ops=[]), []) for incident in results.incidents],
+        story=build_story(folder, results, history),
+        evidence=anomalies_of(results),
+        explorer=dict.fromkeys(("style", "script", "markup"), ""),
+        log_links=logs.links(folder.report) if (logs := NodeLogs.open(folder)) else {},
+        faults=[(fault, []) for fault in slowest_faults(seen.faults, _FAULTS)],
+        performance=epochs_figure(outline.rows, invalid_epochs(results)),
+        reads=reads_section(compared_reads(history, spec.get("zones"), results), spec),
+        kinds=kind_rows(outline.by_kind()),
+        errors=sampled_errors(results),
+        epochs=epochs_section(folder, results, outline),
+        **leaders_section({}, moves, seen),
+        **dict.fromkeys(absent),
+    )
+
+
+def _timeline(history: History, results: Results, involved: Sequence[OpView], seen: Overview) -> dict[str, Any]:
+    """Return the template's ``window`` and ``timeline``. ``involved`` are the operations of the first anomaly."""
+    anomaly = leading_anomaly(results) if results.anomalies() else None
+    outage = seen.longest_outage
+    if (writes := write_outage_in(results)) and (outage is None or writes.length > outage.length):
+        outage = Outage(writes.begin_ns, writes.end_ns, (), None)
+    window = window_around(history, involved, outage, anomaly)
+    return {"window": window, "timeline": draw_timeline(history, window, involved, seen.causes) if window else ""}
+
+
+def _threads(spec: Mapping[str, Any]) -> int:
+    threads = spec.get("concurrency")
+    return threads if type(threads) is int and threads > 0 else 0
+
+
+def _render(
+    results: Results, seen: Overview, spec: Mapping[str, Any], sections: Sequence[Section], **values: Any
+) -> str:
+    """Render the report's HTML from the results, the overview, the features' sections and further ``values``."""
+    placed: dict[str, list[tuple[Section, Markup]]] = defaultdict(list)
+    for section in sections:
+        template = jinja_environment().from_string('{% import "pages/parts.html.j2" as parts %}' + section.template)
+        content = template.render({"seen": seen, "results": results, **section.values})
+        placed[section.place].append((section, Markup(content.rstrip())))  # noqa: S704 (escaped)
+    story_leads = leads(values["story"], results)
+    results = beside_story(results, values["story"])
+    write_outage = write_outage_in(results)
+    return render_page(
+        "run/page",
+        headline(results),
+        code_of(results.valid),
+        subject=f"{results.workload} workload" if results.workload else f"{results.kind} history",
+        spec=spec,
+        is_simulated=parse_cluster(str(spec.get("cluster"))).simulated,
+        results=results,
+        seen=seen,
+        story_leads=story_leads,
+        notes=_notes(spec, results, seen, story_leads=story_leads),
+        models={model: valid for model, valid in results.models.items() if is_model(model)},
+        missed=missed_line(results),
+        sections=placed,
+        outages=outage_rows(seen.outages),
+        write_outage=write_outage_words(write_outage, seen.causes),
+        write_outage_length=duration(write_outage.length) if write_outage else "",
+        doubted=doubted_in(results) if results.valid == "unknown" else [],
+        bugs=recognitions_in(results),
+        options=applied_settings(spec),
+        command=applied_command(spec),
+        **values,
+    )
+
+
+def _notes(spec: Mapping[str, Any], results: Results, seen: Overview, *, story_leads: bool) -> list[tuple[str, str]]:
+    notes: list[tuple[str, str]] = []
+    if results.stage != "judged":
+        notes.append(("Not checked.", "The run ended before its history was checked. Run: quorumquake check."))
+    if results.exceeds_assumptions or any(fault.exceeds_assumptions for fault in seen.faults):
+        text = "TiKV does not promise to survive all of these faults. An anomaly is expected here and shows no defect."
+        notes.append(("The faults exceeded the system's assumptions.", text))
+    if bug := BUGS.get(str(spec.get("bug"))):
+        is_bank = results.workload == "bank"  # for which the names were fixed
+        names = [each.name for each in (*results.anomalies(), *results.accepted())]
+        found = [name for name in names if name in bug.expects or not is_bank]
+        missing = f"was not found. Expected: {either(bug.expects)}" if is_bank else "was not found"
+        outcome = f"was found: {found[0]}" if found else missing
+        notes.append((f"Planted bug: {bug.name}.", f"{bug.summary} Seen in {bug.seen_in}. It {outcome}."))
+    if results.incidents or story_leads:  # otherwise the summary has it
+        of_client = [each.note for each in results.verdicts if each.checker in CLIENT_CHECKERS]
+        notes += [("Client library:", note) for note in of_client if note and note != NOT_READ_BACK]
+    notes += [("Warning.", warning) for entry in entries_of([results.known]) if (warning := entry.warning())]
+    if earlier := earlier_outage_words(results):
+        notes.append(("Note.", earlier))
+    if results.failure:
+        heading = "Stopped early:" if results.failure.startswith(EARLY_STOPS) else "The run ended with an error:"
+        notes.append((heading, results.failure))
+    if results.interrupted:
+        notes.append(("Interrupted.", "The verdict is about what was recorded until then."))
+    return notes

@@ -1,0 +1,1 @@
+"""The result of ``selftest``, and how it is shown."""

@@ -1,0 +1,1 @@
+"""The result of ``shrink`` for a real run, and how it is shown."""

@@ -1,0 +1,1 @@
+"""What reports say about stalls, and about the probes that detect them."""

@@ -1,0 +1,56 @@
+"""The report's section on the probes: when each region served, beside the faults."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+from markupsafe import Markup
+
+from quorumquake.checkers.stalls.checker import NAME
+from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.records.results import Results
+from quorumquake.reports.figures import plots
+from quorumquake.reports.stalls.words import probe_gist
+
+_TEMPLATE: Final = """
+<p>A healthy majority must serve within {{ bound }}. A longer outage is no stall while a fault excuses it.</p>
+<div class="scroll">{{ figure(seen.causes) }}</div>
+<p class="caption">A thin bar: the probes were served. A thick bar: they failed. No bar: there was no probe, as in an
+idle region or while PD gave no timestamp. Without <code>--probes</code> or the nemesis <code>outage</code>, the probes
+begin after the final reads.{% if hidden %} {{ hidden }} more with shorter outages are left out.{% endif %}</p>
+"""
+
+
+def availability_sections(results: Results) -> list[Section]:
+    """Return the section, if the run had probes."""
+    details = results.details_of(NAME)
+    if not (rows := details.get("availability")):
+        return []
+    hidden = details["regions"] - sum(bool(row["region"]) for row in rows)
+    values = {"bound": details["bound"], "figure": partial(_figure, rows), "hidden": hidden}
+    is_open = any(verdict.checker == NAME and verdict.valid is not True for verdict in results.verdicts)
+    title = "Availability by region"
+    return [Section("regions", title, probe_gist(results), _TEMPLATE, values, "before faults", is_open)]
+
+
+def _figure(rows: Sequence[Mapping[str, Any]], faults: Sequence[InjectedFault]) -> Markup:
+    end = max(span[1] for row in rows for span in (*row["served"], *row["failed"]))
+    kinds = plots.by_kind(faults)
+
+    def draw(*axes: Any) -> None:
+        if kinds:
+            plots.draw_faults(axes[0], kinds, end)
+        axes[-1].set_title("probes")
+        plots.name_rows(axes[-1], [f"region {row['region']}" if row["region"] else "PD" for row in rows])
+        for place, row in enumerate(rows):
+            for spans, height, colour in ((row["served"], 0.25, plots.OKAY), (row["failed"], 0.7, plots.WRONG)):
+                bars = [(start / SECOND, (stop - start) / SECOND) for start, stop in spans]
+                axes[-1].broken_barh(bars, (place - height / 2, height), facecolor=colour, linewidth=0)
+        plots.share_time(axes, faults, end, shade=axes[-1:])
+
+    heights = [plots.ROW * len(each) for each in (kinds, rows) if each]
+    return plots.figure_of("probes", "Faults, and when each region served, over the time of the run", heights, draw)

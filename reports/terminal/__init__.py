@@ -1,0 +1,1 @@
+"""The means of all output on a terminal: safe text, paragraphs, the first screen, and progress."""

@@ -1,0 +1,50 @@
+"""Keeps a wait from filling a log: without a terminal, it prints at most one line in 30 s."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from typing import Final
+
+from quorumquake.reports.terminal.console import say
+
+PLAIN_EVERY_S: Final = 30.0
+
+Clock = Callable[[], float]  # returns real seconds
+
+
+class Pace:
+    """Says when the next update of a display is due. The first one is due after a whole interval."""
+
+    def __init__(self, every_s: float = PLAIN_EVERY_S, now: Clock = time.monotonic) -> None:
+        self.every_s = every_s
+        self._now = now
+        self._last = now()
+
+    def is_due(self) -> bool:
+        """Return whether an update is due, and if so begin the next interval."""
+        if self._now() - self._last < self.every_s:
+            return False
+        self.restart()
+        return True
+
+    def restart(self) -> None:
+        """Begin the next interval now."""
+        self._last = self._now()
+
+
+def is_warning(step: str) -> bool:
+    """Return whether a step of a cluster's start reports a problem, which must not get lost among the progress."""
+    return step.startswith("warning:")
+
+
+def paced_say(now: Clock = time.monotonic) -> Callable[[str], None]:
+    """Return ``say`` for lines of progress. Without a terminal it drops those that come too soon, except warnings."""
+    pace = Pace(0 if sys.stderr.isatty() else PLAIN_EVERY_S, now)
+
+    def say_if_due(text: str) -> None:
+        if is_warning(text) or pace.is_due():
+            say(text)
+
+    return say_if_due

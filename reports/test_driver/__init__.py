@@ -1,0 +1,1 @@
+"""The result of ``test-driver``, and how it is shown."""

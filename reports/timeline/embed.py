@@ -1,0 +1,96 @@
+"""The interactive timeline as parts of a page: markup with the data, a style sheet, and one script."""
+
+from __future__ import annotations
+
+import base64
+import functools
+import graphlib
+import hashlib
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from markupsafe import Markup
+
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.request_trace import RequestTrace
+from quorumquake.harness.records.leaders import LeaderChange
+from quorumquake.harness.records.results import Results
+from quorumquake.reports.servers.node_logs import NodeLogs
+from quorumquake.reports.story.model import Story
+from quorumquake.reports.timeline.payload import Extras, build_payload
+from quorumquake.reports.words.operations import NO_TRACES, Traces
+
+_FOLDER: Final = Path(__file__).parent
+_IMPORT: Final = re.compile(r'^import [^;]* from "\./(.*)";\n', re.MULTILINE)
+_EXPORT: Final = re.compile("^export ", re.MULTILINE)
+
+
+class Explorer(msgspec.Struct, frozen=True):
+    """The parts that a page places.
+
+    The element ``#explorer`` is hidden until the script has started. Then the script gives ``<html>`` the class
+    ``exploring``, and the style hides elements of the class ``without-explorer``, except in print. A link to
+    ``#op=N`` opens the operation with the index N (``OpView.index``).
+
+    Attributes:
+        markup: the timeline and its data.
+        style: CSS, without the ``<style>`` tag.
+        script: the ``<script>`` element, for the end of the body.
+        script_hash: its source in the content security policy, with the quotes: ``'sha256-...'``.
+    """
+
+    markup: Markup
+    style: Markup
+    script: Markup
+    script_hash: str
+
+
+def build_explorer(
+    history: History,
+    results: Results,
+    *,
+    threads: int = 0,
+    leaders: Sequence[LeaderChange] = (),
+    logs: NodeLogs | None = None,
+    traces: Traces = NO_TRACES,
+    names: Mapping[str, str] | None = None,
+    requests: RequestTrace | None = None,
+    story: Story | None = None,
+) -> Explorer:
+    """Return the timeline of a history of a run, or from any file that ``check`` takes.
+
+    ``threads`` counts the client threads, 0 if that is not known. ``names`` has the name of the node at each address.
+    The timeline opens at the anomaly of the ``story``.
+    """
+    payload = build_payload(history, results, Extras(threads, leaders, logs, traces, names or {}, requests, story))
+    script, script_hash = inline_script(_join_modules())
+    return Explorer(
+        markup=_read("timeline.html")
+        + Markup('<script type="text/plain" id="explorer-data">{}</script>').format(payload),
+        style=_read("timeline.css"),
+        script=script,
+        script_hash=script_hash,
+    )
+
+
+def inline_script(source: str) -> tuple[Markup, str]:
+    """Return the element for a script of our own, and its source for the content security policy."""
+    digest = base64.b64encode(hashlib.sha256(source.encode()).digest()).decode()
+    return Markup(f'<script type="module">{source}</script>'), f"'sha256-{digest}'"  # noqa: S704 (our own files)
+
+
+@functools.cache
+def _join_modules() -> str:
+    """Return all modules as one, because those inside a page cannot import each other. Their names must differ."""
+    sources = {path.name: path.read_text(encoding="utf-8") for path in sorted(_FOLDER.glob("scripts/*.js"))}
+    order = graphlib.TopologicalSorter({name: _IMPORT.findall(text) for name, text in sources.items()}).static_order()
+    joined = "\n".join(sources[name] for name in order)
+    return _EXPORT.sub("", _IMPORT.sub("", joined))
+
+
+@functools.cache
+def _read(name: str) -> Markup:
+    return Markup((_FOLDER / name).read_text(encoding="utf-8"))  # noqa: S704 (our own files)

@@ -1,0 +1,70 @@
+"""Words on the findings of advisory checks, for all reports."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final
+
+from quorumquake.checkers.anomalies import failing_option
+from quorumquake.harness.core.broken_rule import BROKEN_RULE
+from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.text import listed, printable, upper_first
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.records.results import Results
+from quorumquake.reports.rules.section import rule_heading
+
+_NAME: Final = 60  # characters
+_SENTENCE: Final = 2_000
+_FINDINGS: Final = "{% for each in found %}<p>{{ each }}</p>{% else %}<p>It has found nothing.</p>{% endfor %}"
+
+
+def advisory_title(name: str, rule: str = "") -> str:
+    """Return the few words that tell one finding from the others. All broken rules have the same ``name``."""
+    return f"broken rule {printable(rule, _NAME)}" if name == BROKEN_RULE else printable(name, _NAME)
+
+
+def title_of(finding: Anomaly) -> str:
+    """Return the ``advisory_title`` of a finding in the results of a run."""
+    return advisory_title(finding.name, finding.rule or "")
+
+
+def reported_words(results: Results) -> str:
+    """Return a sentence for each option with which a finding would fail the run, each after a space."""
+    titles: defaultdict[str, dict[str, None]] = defaultdict(dict)
+    for each in results.only_reported():
+        titles[failing_option(each.name)][title_of(each)] = None
+    return "".join(
+        f" Also found: {listed(list(found))}{f'; that fails a run only with --{option} fail' if option else ''}."
+        for option, found in titles.items()
+    )
+
+
+def reported_notice(finding: Anomaly, results: Results) -> str:
+    """Return what a first screen says of a finding that is only reported."""
+    is_known = finding.recognised and finding.recognised.relation == "matches"
+    status = "a known bug, only reported" if is_known else "new, and only reported"
+    if broken := results.broken_rule_of(finding):  # its explanation means little without the messages
+        return f"{rule_heading(broken)}; {status}"
+    return f"{title_of(finding)}; {status}. {finding_sentence(finding)}"
+
+
+def finding_sentence(finding: Anomaly) -> str:
+    """Return the explanation of a finding without its name, and the known bug that it resembles."""
+    known = f" It {printable(finding.recognised.brief, 200)}." if finding.recognised else ""
+    return upper_first(printable(finding.explanation.removeprefix(f"{finding.name}: "), _SENTENCE)) + known
+
+
+def advisory_sections(results: Results, check: str, title: str) -> list[Section]:
+    """Return a section of the HTML report that lists the findings of a check; none if the run lacks that check."""
+    return [
+        Section(
+            check,
+            title,
+            each.totals,
+            _FINDINGS,
+            {"found": list(map(finding_sentence, each.found))},
+            is_open=bool(each.found),
+        )
+        for each in results.advisories()
+        if each.check == check
+    ]

@@ -1,0 +1,137 @@
+"""Says what the tested release is known to have: in one line, and as a section of a report."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.harness.config.image_names import LOCAL_TAG, split_image
+from quorumquake.harness.config.options import SERVERS
+from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.known import link_label
+from quorumquake.harness.core.text import listed
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.records.release_bugs import Build, KnownBug, Server, bug_list, known_bugs, newest_patch
+from quorumquake.harness.stored.spec import read_description
+from quorumquake.reports.words.run_facts import store_versions
+
+KNOWN_BUGS: Final = "known bugs"  # the name of the line on a screen
+_SECTION: Final = """\
+<p>{{ subject }} {{ method }}</p>
+{% if certain %}<h3>It has</h3>
+{{ parts.bugs(certain) }}{% endif %}
+{% if possible %}<details><summary>It may have {{ possible | length }}{{ " more" if certain }}</summary>
+<p class="sub">{{ doubt }}</p>
+{{ parts.bugs(possible) }}</details>{% endif %}"""
+
+
+class _Upgrade(msgspec.Struct):
+    versions: dict[str, tuple[str, str]] = {}
+    images: dict[str, str] = {}
+    git_hashes: dict[str, list[str]] = {}
+
+
+class _Described(msgspec.Struct):
+    """The facts in the description of a cluster. Its images are those of ``pd`` and ``kv``."""
+
+    kind: str = ""
+    pd_version: str | None = None
+    stores: Any = None
+    images: dict[str, str] = {}
+    git_hashes: dict[str, list[str]] = {}
+    upgrade: _Upgrade | None = None
+
+
+def build_in(component: Server, version: str, commits: Sequence[str], image: str) -> Build:
+    """Return the build that reports this version and these commits. ``image`` is empty if it is unknown."""
+    name, tag = split_image(image)
+    published = SERVERS["kv-image" if component == "TiKV" else "pd-image"].default
+    return Build(component, version, tuple(commits), tag, name == published, tag.startswith(LOCAL_TAG))
+
+
+def builds_of(folder: RunFolder) -> list[Build]:
+    """Return the real servers of a run, the stores first; after an upgrade the new ones. Other runs have none."""
+    return described_builds(read_description(folder))
+
+
+def described_builds(description: Any) -> list[Build]:
+    """Return the same for the description of a cluster, which may be damaged."""
+    about = _Described()
+    with contextlib.suppress(msgspec.ValidationError):
+        about = msgspec.convert(description, _Described)
+    if about.kind == "simulated" or about.pd_version is None:
+        return []
+    stores, pd, source = sorted(set(store_versions(about.stores))) or [""], about.pd_version, about
+    if about.upgrade and about.upgrade.versions.keys() >= {"tikv", "pd"}:
+        stores, pd, source = [about.upgrade.versions["tikv"][1]], about.upgrade.versions["pd"][1], about.upgrade
+    return [
+        *(build_in("TiKV", each, source.git_hashes.get("tikv", ()), source.images.get("kv", "")) for each in stores),
+        build_in("PD", pd, source.git_hashes.get("pd", ()), source.images.get("pd", "")),
+    ]
+
+
+def bugs_line(builds: Sequence[Build]) -> str:
+    """Count the known bugs of these builds in one line, and name the newest patch; empty without builds.
+
+    The line never has a zero, which would read as "no bugs".
+    """
+    if not builds:
+        return ""
+    bugs = known_bugs(builds)
+    certain, possible = _split(bugs)
+    if certain:
+        counted = f"has {_counts(certain)}" + (f"; may have {len(possible)} more" if possible else "")
+    else:
+        counted = f"may have {_counts(possible)}" if possible else "may have bugs that we do not list"
+    return f"{counted}; newest known patch {newest_patch(builds[0])}"
+
+
+def named_bugs_line(builds: Sequence[Build]) -> str:
+    """Return ``bugs_line`` after the version of the stores, for a screen on several releases."""
+    versions = [each.name for each in builds if each.component == "TiKV" and each.version]
+    return f"{listed(versions)} {bugs_line(builds)}" if versions else bugs_line(builds)
+
+
+def _split(bugs: Sequence[KnownBug]) -> tuple[list[KnownBug], list[KnownBug]]:
+    return [bug for bug in bugs if bug.is_certain], [bug for bug in bugs if not bug.is_certain]
+
+
+def _counts(bugs: Sequence[KnownBug]) -> str:
+    fixed = sum(bool(bug.fixed_in) for bug in bugs)
+    return ", ".join(f"{number} {word}" for number, word in ((fixed, "serious"), (len(bugs) - fixed, "open")) if number)
+
+
+def method_words() -> str:
+    """Say what the list has, and how far it can be trusted."""
+    return (
+        "Serious bugs lose data, give wrong data or crash a server, and a patch release fixes them. Open ones are our "
+        "findings; we have looked for them in only a few releases. "
+        f"The list is of {bug_list().dated}, model-labelled from {bug_list().sources}, and not complete. "
+        "Many bugs need a certain feature. None of them changes the verdict."
+    )
+
+
+def bug_rows(bugs: Sequence[KnownBug]) -> list[tuple[KnownBug, str]]:
+    """Return each bug with the label of its link, for the macro ``bugs`` of the templates."""
+    return [(bug, link_label(bug.link)) for bug in bugs]
+
+
+def bugs_section(builds: Sequence[Build]) -> Section:
+    """Return the section that lists the known bugs of these builds with their links."""
+    certain, possible = _split(known_bugs(builds))
+    names = [f"{each.component} {each.name if each.version else 'of an unknown version'}" for each in builds]
+    others = sorted({each.component for each in builds if not each.is_release}, reverse=True)
+    doubt = "We do not know in which release each of these bugs began."
+    if others:
+        doubt = f"We do not know the tested {listed(others)} as a release; a hotfix, a nightly or an own build differs."
+    values = {
+        "subject": f"This is about {listed(names)}.",
+        "method": method_words(),
+        "doubt": doubt,
+        "certain": bug_rows(certain),
+        "possible": bug_rows(possible),
+    }
+    return Section("release-bugs", "Bugs of this release", bugs_line(builds), _SECTION, values, "after anomalies")
