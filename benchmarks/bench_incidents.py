@@ -11,9 +11,9 @@ import tomllib
 from pathlib import Path
 
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.stored import check_of
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 
 CLASSES = tomllib.loads(Path(__file__).with_name("bug_classes.toml").read_text())
 

@@ -1,4 +1,4 @@
-"""The light load of a storm. ``harness/features/storm/`` runs the programs that change its ranges."""
+"""The light load of a storm. ``harness/storm/`` runs the programs that change its ranges."""
 
 from __future__ import annotations
 

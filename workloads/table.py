@@ -1,7 +1,7 @@
 """A bank whose accounts are the rows of a table of TiDB, read through the coprocessor.
 
 Its transfers and its reads of all accounts are those of the bank, and have the bank's checkers.
-``harness/features/table/`` adds the checker of the selects, and the in-memory engine.
+``harness/table/`` adds the checker of the selects, and the in-memory engine.
 """
 
 from __future__ import annotations

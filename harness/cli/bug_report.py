@@ -10,12 +10,11 @@ from typing import Any, Final, NamedTuple
 
 from quorumquake.checkers.run.server_exits import CRASH
 from quorumquake.checkers.shipped.feed_panics import feed_panic_notes
-from quorumquake.harness.campaigns.folders import open_anomalies
-from quorumquake.harness.campaigns.fuzz.tally import read_result
 from quorumquake.harness.campaigns.tally import RUNS_IN_MEMORY, kind_of_search, search_folder_at
 from quorumquake.harness.check.findings import finding_of
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
+from quorumquake.harness.cli.search_folders import open_anomalies
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.command_text import command_text
@@ -23,6 +22,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageE
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.features.catalogue import recorded_checks
+from quorumquake.harness.fuzz.tally import read_result
 from quorumquake.harness.history.run_folder import REPORT, RESULTS, SPEC, RunFolder, write_whole
 from quorumquake.harness.recorded_check import AdvisoryCheck
 from quorumquake.harness.records.results import Results

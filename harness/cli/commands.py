@@ -71,7 +71,7 @@ from quorumquake.reports.terminal.console import as_json, say, show
 from quorumquake.reports.terminal.pace import paced_say
 from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, summary
 
-_DRILLS: Final = "campaigns.drill.folder"
+_DRILLS: Final = "drill.folder"
 
 
 def run(
@@ -238,7 +238,7 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     if others := [name for name in typed if name != "trace-url"]:
         raise UsageError(f"--{others[0]} is for a history without a run folder; use `quorumquake check --save` first")
     if is_index:
-        campaigns = load("campaigns.folders").campaign_rows(path) if folders_with(path, TALLY, DRILL_RESULT) else {}
+        campaigns = load("cli.search_folders").campaign_rows(path) if folders_with(path, TALLY, DRILL_RESULT) else {}
         show(str(write_index(path, list(find_runs(path)), campaigns)))
         return ExitCode.VALID
     _report_run(RunFolder.open(path), typed.get("trace-url", ""))
@@ -253,7 +253,7 @@ def _report_campaign(path: Path, typed: Mapping[str, Any]) -> Path | None:
     if typed:
         what = "a search" if search else "a drill"
         raise UsageError(f"--{next(iter(typed))} is for one run or history, and {path} has {what}")
-    return load("campaigns.folders").write_search_report(search) if search else load(_DRILLS).write_drill_report(path)
+    return load("cli.search_folders").write_search_report(search) if search else load(_DRILLS).write_drill_report(path)
 
 
 def _report_run(folder: RunFolder, trace_url: str) -> None:
@@ -314,7 +314,7 @@ def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
 def known(target: str) -> ExitCode:
     """Print a draft entry for ``--known`` for each anomaly of a run or a search that is not yet accepted."""
     if search := search_folder_at(Path(target)):
-        folders = load("campaigns.folders")
+        folders = load("cli.search_folders")
         entries = folders.drafted_entries(folders.open_anomalies(search, Path(target)))
     else:
         folder = RunFolder.open(Path(target))
@@ -342,7 +342,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
     if not spec.simulated:
         if target.suffix == ".toml":
             raise UsageError(f"{target} is for a real cluster: run it until it fails, and shrink the run's folder")
-        return load("campaigns.real_shrink.command").shrink_real_run(RunFolder.open(target), spec, typed, save_scenario)
+        return load("shrink.real.command").shrink_real_run(RunFolder.open(target), spec, typed, save_scenario)
     if idle := [name for name in ONLY_FOR_REAL_RUNS if name in typed]:
         raise UsageError(f"--{idle[0]} is for a run on a real TiKV, and this one is simulated")
     if spec.epoch_size or (target.suffix != ".toml" and RunFolder.open(target).is_long):
@@ -357,7 +357,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
         spec = _failing_at_reported(spec, read_results(RunFolder.open(target)))
     for note in plan_run(spec).notes:
         say(note)
-    found = load("campaigns.shrink").shrink(spec, say=paced_say())
+    found = load("shrink.simulated").shrink(spec, say=paced_say())
     plan = plan_run(dataclasses.replace(found.spec, out=typed.get("out", found.spec.out)))
     finished = run_and_print(plan, output_of(typed))
     code = try_writing(lambda: write_scenario(save_scenario, found), finished.code) if save_scenario else finished.code

@@ -51,7 +51,7 @@ from quorumquake.reports.run.details import file_text
 from quorumquake.reports.run.results_json import results_json
 from quorumquake.reports.terminal.console import say, show
 
-_DRILLS: Final = "campaigns.drill.checking"
+_DRILLS: Final = "drill.checking"
 FILES: Final = "cli.file_commands"  # loaded by name, because it imports the readers of other tools' histories
 
 Options = TypeVar("Options", bound=HistoryOptions)

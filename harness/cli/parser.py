@@ -184,12 +184,12 @@ def explore(workload: str | None, typed: dict[str, Any], junit: Path | None) -> 
     if folder := typed.get("resume"):
         cluster = load("campaigns.tally").cluster_to_continue(Path(folder), cluster)
     if cluster == NEW_IN_DOCKER:
-        return load("campaigns.rounds.command").explore_in_docker(workload, typed, junit)
+        return load("explore.rounds.command").explore_in_docker(workload, typed, junit)
     if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "corpus", "diff", "jobs", "dry-run") if name in typed]:
         raise UsageError(f"--{idle[0]} needs {DOCKER}")
     if workload is None and not folder:
         raise UsageError(f"name a WORKLOAD to search the simulated cluster, or search a real TiKV with {DOCKER}")
-    return load("campaigns.simulated.command").explore(workload, typed, junit)
+    return load("explore.simulated.command").explore(workload, typed, junit)
 
 
 @cli.command(cls=GroupedCommand)
@@ -231,7 +231,7 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
     With --requests, it plays the clients itself, and chooses their timestamps. With --against, it also sends the same
     requests to a second build, and lists what has changed.
     """
-    return load("campaigns.fuzz.command").fuzz(file, with_images(typed), junit)
+    return load("fuzz.command").fuzz(file, with_images(typed), junit)
 
 
 @cli.command("test-driver", cls=GroupedCommand)
@@ -256,7 +256,7 @@ def try_driver(typed: dict[str, Any]) -> ExitCode:
     Tries each capability that the driver claims, without faults, and only on keys below qq/driver/. For each broken
     rule it prints the request and the reply; the exit code is then 1.
     """
-    return load("campaigns.driver_contract.command").try_driver(typed)
+    return load("test_driver.command").try_driver(typed)
 
 
 @cli.command()
@@ -282,7 +282,7 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None, **given: Any) ->
 
     FILE is a TOML file with workloads, faults, versions, seeds, limits and a budget; see 'Gate files' in the manual.
     """
-    return load("campaigns.gate").run_gate(file, typed, junit, **given)
+    return load("gate.command").run_gate(file, typed, junit, **given)
 
 
 @cli.command(cls=GroupedCommand)
@@ -305,7 +305,7 @@ def drill(typed: dict[str, Any], limit: tuple[str, ...], dry_run: bool, junit: P
     By default the cluster is simulated, so its seconds are those of a model. The exit code is 1 for an anomaly or a
     broken limit, and 3 if a row or a limit is unknown, or a failure of --only did not run.
     """
-    return load("campaigns.drill.command").drill(with_images(typed, dry_run=dry_run), limit, junit, dry_run=dry_run)
+    return load("drill.command").drill(with_images(typed, dry_run=dry_run), limit, junit, dry_run=dry_run)
 
 
 @cli.command("past-bugs")
@@ -318,7 +318,7 @@ def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None)
     Runs a scenario for each bug on a new cluster in Docker, which takes about a minute each. A NAME such as tikv-13353
     chooses one bug by its issue.
     """
-    return load("campaigns.past_bugs").past_bugs(names, typed, junit)
+    return load("past_bugs.command").past_bugs(names, typed, junit)
 
 
 @cli.command()
@@ -333,7 +333,7 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
     A is the old release and B the new one: a run folder each, or a folder that contains run folders. Two folders of
     `drill` are compared row by row. The exit code is 1 if B is worse.
     """
-    return load("campaigns.compare").compare(a, b, typed, out, upgrade)
+    return load("compare.command").compare(a, b, typed, out, upgrade)
 
 
 @cli.command(cls=GroupedCommand)
@@ -360,7 +360,7 @@ def guarantees(typed: dict[str, Any]) -> ExitCode:
 
     A cluster at a URL has no faults by default. A promise that speaks of a fault is then not tested.
     """
-    return load("campaigns.guarantees").guarantees(typed)
+    return load("guarantees.command").guarantees(typed)
 
 
 @cli.command()
@@ -373,7 +373,7 @@ def isolation(url: str, typed: dict[str, Any]) -> ExitCode:
     quorumquake_kv and quorumquake_predicates, which it creates. The exit code is 1 if a level gives less than it
     promises.
     """
-    return load("campaigns.isolation").survey_levels(url, typed)
+    return load("isolation.command").survey_levels(url, typed)
 
 
 @cli.command()
@@ -481,7 +481,7 @@ def selftest(bugs: tuple[str, ...], typed: dict[str, Any], scenarios: Path | Non
 
     BUGS are names from `quorumquake list bugs`; without a name, all of them are tested.
     """
-    return load("campaigns.selftest").selftest(bugs, typed.get("format"), scenarios, table)
+    return load("selftest.command").selftest(bugs, typed.get("format"), scenarios, table)
 
 
 @cli.command()
@@ -494,7 +494,7 @@ def soak(runs: int, tally: Path | None, typed: dict[str, Any]) -> ExitCode:
     Runs all workloads but http and placement with all faults and modes, each time with other options. The cluster has
     no bug, so no run may have an anomaly.
     """
-    return load("campaigns.soak").soak(runs, tally, output_of(typed))
+    return load("selftest.soak").soak(runs, tally, output_of(typed))
 
 
 @cli.command("list")

@@ -89,7 +89,9 @@ def doctor(typed: dict[str, Any], config: Path | None) -> ExitCode:
             )
         file.pop("cluster", None)
     images = {name: SERVERS[name] for name in ("version", "pd-image", "kv-image")}
-    return load("cli.doctor").doctor(with_shared({}, file, images, NEW_IN_DOCKER) | _with_own_cluster(typed, file))
+    return load("cli.doctor.command").doctor(
+        with_shared({}, file, images, NEW_IN_DOCKER) | _with_own_cluster(typed, file)
+    )
 
 
 @click.command(cls=Command)

@@ -14,21 +14,22 @@ from quorumquake.harness.recorded_check import AdvisoryCheck, RecordedCheck
 
 # The order decides the bytes of a seed, and the order of the verdicts: a later feature wraps the earlier ones.
 _NAMES: Final = (
-    "features.upgrade.feature:Upgrade",  # first, because it replaces the main phase
-    "features.storm.feature:StormRanges",  # likewise
-    "features.drill.feature:Drill",  # likewise
+    "upgrade.feature:Upgrade",  # first, because it replaces the main phase
+    "storm.feature:StormRanges",  # likewise
+    "drill.feature:Drill",  # likewise
     "features.evictions:EvictionWatch",
-    "features.leaks:LeakWatch",  # before all that hold something in a store, so that it ends after them
+    "leaks.feature:LeakWatch",  # before all that hold something in a store, so that it ends after them
     "features.extension:Extension",
     "features.resources:WindDown",  # after the features that prolong the main phase, so that it ends them too
     "features.resources:ResourceWatch",
-    "features.epochs.feature:Epochs",
-    "features.deep.feature:Deep",
-    "features.deep.cold_keys:ColdKeys",
-    "features.settling.feature:Settling",  # after the features that add to the final phase, so that no transaction is open
-    "features.evidence.feature:MvccEvidence",  # before FeedWatch, which records the safe point that is left
-    "features.backups.feature:Backups",  # likewise; its last restore follows Settling, which resolves locks
-    "features.change_feed.feature:FeedWatch",  # after Settling, which resolves locks; before LongValues, so that it records the bytes in the store
+    "epochs.feature:Epochs",
+    "deep.feature:Deep",
+    "deep.cold_keys:ColdKeys",
+    "stalls.feature:Settling",  # after the features that add to the final phase, so that no transaction is open
+    "evidence.feature:MvccEvidence",  # before FeedWatch, which records the safe point that is left
+    "backups.feature:Backups",  # likewise; its last restore follows Settling, which resolves locks
+    # after Settling, which resolves locks; before LongValues, so that it records the bytes in the store
+    "feed.feature:FeedWatch",
     "features.fail_fast:FailFast",
     "features.give_up:GiveUp",  # it must see the end of all that belongs to the main phase
     "features.pruning:Pruning",
@@ -39,19 +40,19 @@ _NAMES: Final = (
     "features.client_library:ClientLibrary",
     "features.driver_limits:DriverLimits",
     "features.store_limits:StoreLimits",
-    "features.deep.padding:LongValues",
-    "features.deep.padding:LostValues",
+    "deep.padding:LongValues",
+    "deep.padding:LostValues",
     "features.fair_locks:FairLocks",
-    "features.table.feature:TableReads",
+    "table.feature:TableReads",
     "features.safe_ts:SafeTsReads",  # after Deep and LongValues, so that its snapshots pass their layers
     "features.reach:ReachWatch",  # it ends after LeaderWatch, whose file it reads
     "features.leaders:LeaderWatch",
     "features.request_tracing:RequestTracing",
-    "features.message_recording:MessageRecording",  # after the features that lower a safe point
+    "rules.message_recording:MessageRecording",  # after the features that lower a safe point
     "features.exits:ExitWatch",
     "features.written_faults:WrittenFaults",
     "features.library_blame:LibraryBlame",  # after the features that add verdicts
-    "features.broken_rules:BrokenRules",  # after LibraryBlame, whose excuses are for anomalies of the history
+    "rules.feature:BrokenRules",  # after LibraryBlame, whose excuses are for anomalies of the history
     "features.crowding:Crowding",  # after all that add verdicts
     "features.known:Known",  # last, because it may label and accept the anomalies of all others
 )

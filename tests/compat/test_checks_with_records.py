@@ -13,15 +13,15 @@ from pathlib import Path
 import pytest
 
 from quorumquake.checkers.fuzz.requests.judge import violations_in
-from quorumquake.harness.campaigns.fuzz.tally import FuzzTally, read_result
-from quorumquake.harness.campaigns.gate import GateLimit, read_gate
-from quorumquake.harness.campaigns.gate_lockstep import plan_lockstep
-from quorumquake.harness.campaigns.rounds import draw
-from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Round
 from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.explore.rounds import draw
+from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.explore.rounds.tally import Round
+from quorumquake.harness.fuzz.tally import FuzzTally, read_result
+from quorumquake.harness.gate.command import GateLimit, read_gate
+from quorumquake.harness.gate.lockstep import plan_lockstep
 from quorumquake.reports.fuzz.result import FuzzFinding
 from tests.compat.conftest import HERE, call
 from tests.compat.test_resumed_rounds import resumed

@@ -6,12 +6,12 @@ import re
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.rounds.draw import draw_next
-from quorumquake.harness.campaigns.rounds.summary import summarise_search
-from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import TALLY, read_tally
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.explore.rounds.draw import draw_next
+from quorumquake.harness.explore.rounds.summary import summarise_search
+from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.history.mvcc_records import read_captures
 from quorumquake.harness.history.request_trace import RequestTrace
 from quorumquake.harness.history.run_folder import RunFolder

@@ -7,13 +7,13 @@ import msgspec
 import pytest
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
-from quorumquake.harness.campaigns.rounds.corpus import Corpus
-from quorumquake.harness.campaigns.rounds.tally import RoundsTally
-from quorumquake.harness.campaigns.simulated.tally import SimulatedTally
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.explore.rounds.corpus import Corpus
+from quorumquake.harness.explore.rounds.tally import RoundsTally
+from quorumquake.harness.explore.simulated.tally import SimulatedTally
+from quorumquake.harness.fuzz.tally import FuzzTally
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.stored.drill import DRILL_FILE

@@ -3,8 +3,8 @@
 import pytest
 
 import quorumquake
-from quorumquake.harness.campaigns.gate import _runs
-from quorumquake.harness.campaigns.gate_file import read_gate
+from quorumquake.harness.gate.command import _runs
+from quorumquake.harness.gate.file import read_gate
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.workloads.parts.base import MISTAKE
 from tests.compat.conftest import call

@@ -18,13 +18,13 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import continued, write_tally
 from quorumquake.harness.config.command_options import FIXED_IN_ROUNDS
 from quorumquake.harness.config.options import RUN, SERVERS
 from quorumquake.harness.core.credentials import public_command
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import WorkloadOption
+from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import scenario_of, scenario_text

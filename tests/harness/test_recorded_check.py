@@ -4,10 +4,10 @@ import pytest
 
 from quorumquake import make_spec
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.harness.campaigns.real_shrink.variants import options_in_docker
 from quorumquake.harness.config.options import ADVISORY
 from quorumquake.harness.features.catalogue import options_that_fail, recorded_checks
 from quorumquake.harness.recorded_check import AdvisoryCheck
+from quorumquake.harness.shrink.real.variants import options_in_docker
 
 
 def test_each_advisory_option_has_one_check_and_findings():

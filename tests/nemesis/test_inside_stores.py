@@ -3,9 +3,9 @@
 import pytest
 
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.features.settling.surroundings import FaultWatch
 from quorumquake.harness.records.stalls.probes import Conditions
 from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.stalls.surroundings import FaultWatch
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.situation import Topology
 from tests.nemesis.conftest import PDS, STORES, DockerLikeFaults, IdleCluster

@@ -6,8 +6,8 @@ import shlex
 
 import pytest
 
-from quorumquake.harness.campaigns.compare import _test_of
 from quorumquake.harness.check.stored_run import read_spec
+from quorumquake.harness.compare.command import _test_of
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.run.plan import make_spec, plan_run

@@ -20,17 +20,17 @@ from quorumquake.cluster.hosts.docker.capacity import Capacity
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.campaigns.job_plan import Demand, plan_jobs
-from quorumquake.harness.campaigns.promises import GUARANTEES
-from quorumquake.harness.campaigns.rounds.deep_run import round_spec
-from quorumquake.harness.campaigns.rounds.draw import draw_sample
-from quorumquake.harness.campaigns.rounds.left_out import TRIGGERS
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.cli.help_layout import COMMANDS_BY_TASK, options_by_heading
 from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.option_table import Group
 from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.known import link_label
+from quorumquake.harness.explore.rounds.deep_run import round_spec
+from quorumquake.harness.explore.rounds.draw import draw_sample
+from quorumquake.harness.explore.rounds.left_out import TRIGGERS
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.tally import RoundsTally
+from quorumquake.harness.guarantees.promises import GUARANTEES
 from quorumquake.harness.records.shipped import Component, Harm, ShippedFinding, shipped_findings
 from quorumquake.harness.system.memory import GB
 from quorumquake.nemesis.registry import CONNECTION_CUT, NEMESES

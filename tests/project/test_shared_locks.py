@@ -21,10 +21,10 @@ def test_only_the_programs_of_fuzz_take_shared_locks():
     takers = files_with(r"InShareMode|shareLock|Shared(Pessimistic)?Lock", "*.go", "*.rs")
     assert takers == {PROGRAM + "steps/calls.go", PROGRAM + "steps/versions.go"}
     assert files_with(r"steps\.Connect\(", "*.go") == {PROGRAM + "fuzz/fuzz.go"}
-    assert all(name.startswith("harness/campaigns/fuzz/") for name in files_with(r"fuzz\.interpreter", "*.py"))
+    assert all(name.startswith("harness/fuzz/") for name in files_with(r"fuzz\.interpreter", "*.py"))
 
 
 def test_fuzz_reads_no_records_and_keeps_no_data():
     readers = files_with(r"mvcc_records|features\.evidence|HeldCluster|save_data", "*.py")
     assert readers
-    assert not [name for name in readers if name.startswith("harness/campaigns/fuzz/")]
+    assert not [name for name in readers if name.startswith("harness/fuzz/")]

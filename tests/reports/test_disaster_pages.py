@@ -13,14 +13,14 @@ from msgspec.structs import replace
 from quorumquake.checkers.incidents.coincidences import fault_sentence
 from quorumquake.checkers.incidents.node_names import node_names
 from quorumquake.cluster.tikv.setup.layout import ClusterLayout
-from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
-from quorumquake.harness.campaigns.rounds.summary import summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.explore.rounds.deep_run import summarise_run
+from quorumquake.harness.explore.rounds.summary import summarise_search
+from quorumquake.harness.explore.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder

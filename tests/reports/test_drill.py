@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.harness.campaigns.drill.compare import comparison_of
-from quorumquake.harness.campaigns.drill.parts import joined
-from quorumquake.harness.campaigns.drill.result import with_repeats
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.verdict import Verdict
-from quorumquake.harness.features.drill.failures import TABLE
+from quorumquake.harness.drill.compare import comparison_of
+from quorumquake.harness.drill.failures import TABLE
+from quorumquake.harness.drill.parts import joined
+from quorumquake.harness.drill.result import with_repeats
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.drill.table import DRILL_CHECKER, Down, Row, Seconds, Step, Transfers

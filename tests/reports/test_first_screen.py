@@ -10,13 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.harness.campaigns.fuzz.tally import read_result
-from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
-from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.explore.rounds.tally import RoundsTally
+from quorumquake.harness.fuzz.tally import read_result
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder

@@ -5,12 +5,12 @@ import re
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results
 from quorumquake.reports.figures.plots import NO_FIGURES

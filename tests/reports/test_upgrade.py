@@ -14,9 +14,9 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.features.upgrade.feature import Upgraded
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
+from quorumquake.harness.upgrade.feature import Upgraded
 from quorumquake.reports.compare.upgrade_costs import costs_of
 from quorumquake.reports.run.details import run_text
 from quorumquake.reports.run.results_json import results_json

@@ -6,8 +6,8 @@ Give one as ``prepare`` to ``tests.support.forked.quorumquake``. It then changes
 from quorumquake.harness.core.generators import time_limit
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features import extension
-from quorumquake.harness.features.upgrade import feature, steps
 from quorumquake.harness.run.asked import AskedRun
+from quorumquake.harness.upgrade import feature, steps
 
 PATIENCE_NS = 60 * SECOND
 

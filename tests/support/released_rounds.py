@@ -2,7 +2,7 @@
 
 import msgspec
 
-from quorumquake.harness.campaigns.rounds import draw
+from quorumquake.harness.explore.rounds import draw
 
 SORTS = ("bank", "follow-up", "outage", "programs", "focused", "guided")
 NEMESES = (

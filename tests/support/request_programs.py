@@ -3,9 +3,9 @@
 import functools
 
 from quorumquake.cluster.request_model.store import ModelStore
-from quorumquake.harness.campaigns.fuzz.requests.draw import draw_program
-from quorumquake.harness.campaigns.fuzz.requests.play import answered_by, play
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.fuzz.requests.draw import draw_program
+from quorumquake.harness.fuzz.requests.play import answered_by, play
 from quorumquake.harness.records.fuzz.request_steps import KEYS, SETTINGS
 from quorumquake.harness.records.fuzz.steps import Program, Step, Trace
 

@@ -4,8 +4,8 @@ import msgspec
 
 from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.checkers.fuzz.requests.judge import CHANGE, OTHER_BUILD
-from quorumquake.harness.campaigns.fuzz import command
-from quorumquake.harness.campaigns.fuzz.tally import write_result
+from quorumquake.harness.fuzz import command
+from quorumquake.harness.fuzz.tally import write_result
 from quorumquake.harness.records.fuzz.requests import Sent
 from quorumquake.harness.records.fuzz.steps import Program, Step, StepOutcome, Trace
 from quorumquake.reports.fuzz.result import FuzzFinding

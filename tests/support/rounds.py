@@ -5,16 +5,16 @@ from unittest import mock
 from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.loop import Limits, carry_out
-from quorumquake.harness.campaigns.rounds import deep_run
-from quorumquake.harness.campaigns.rounds.catalogue import sort_of
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.draw import turn_of
-from quorumquake.harness.campaigns.rounds.guide import Guide
-from quorumquake.harness.campaigns.rounds.one_round import RoundResult, run_round
-from quorumquake.harness.campaigns.rounds.source import Rounds
-from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.explore.rounds import deep_run
+from quorumquake.harness.explore.rounds.catalogue import sort_of
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.draw import turn_of
+from quorumquake.harness.explore.rounds.guide import Guide
+from quorumquake.harness.explore.rounds.one_round import RoundResult, run_round
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from tests.support.scripted_worker import Scripted
 
 

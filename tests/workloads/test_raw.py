@@ -19,7 +19,7 @@ from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.stored_keys import encode_key
-from quorumquake.harness.features.deep.padding import PaddedStore, Padding
+from quorumquake.harness.deep.padding import PaddedStore, Padding
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import features_of

@@ -9,11 +9,11 @@ from quorumquake.checkers.invariants import MEASURED
 from quorumquake.cluster.sim.bugs.bug import Bug, planted
 from quorumquake.cluster.sim.client import SimTxn
 from quorumquake.cluster.sim.mvcc import Mvcc
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.check.verdicts import merged
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.run.stored import check_of
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 
 
 def test_a_store_without_reverse_scans_works_and_the_run_says_so(judged, monkeypatch):

@@ -21,13 +21,13 @@ from quorumquake.harness.core.op import INFO, OK
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.feature import Settings
-from quorumquake.harness.features.table.feature import TableReads
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.table.keys import TABLE_END, TABLE_PREFIX, index_key, row_key, table_key_name
 from quorumquake.harness.records.table.selects import Part, Query, is_select
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge
+from quorumquake.harness.table.feature import TableReads
 from quorumquake.workloads.parts.bank_record import AccountRecord, CorruptRecord
 from quorumquake.workloads.parts.table_client import RowCodec
 from quorumquake.workloads.parts.table_queries import Queries, for_replicas

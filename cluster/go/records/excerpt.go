@@ -17,7 +17,7 @@ const (
 	nearVersions   = 2  // on each side of a timestamp, however many rollbacks and locks lie between
 	mostOrphans    = 16
 	valueHeadBytes = 96
-	paddingHeader  = 4   // bytes; see harness/features/deep/padding.py
+	paddingHeader  = 4   // bytes; see harness/deep/padding.py
 	protectedMark  = "p" // the value of a rollback that TiKV must not collapse
 )
 

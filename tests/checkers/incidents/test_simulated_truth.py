@@ -16,11 +16,11 @@ from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.peer import Peer
 from quorumquake.cluster.sim.region_machine import RegionMachine
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.harness.run.stored import check_of, judge
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.reports.words.verdicts import headline
 
 TESTS = Path(__file__).parents[2]

@@ -14,12 +14,12 @@ from quorumquake.checkers.run.write_outages import (
     write_outage_in,
     writes_by_region,
 )
-from quorumquake.harness.campaigns.gate_limits import GateLimit, limited
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.gate.limits import GateLimit, limited
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import Results

@@ -12,9 +12,9 @@ import pytest
 from quorumquake.cluster.sim.bugs import circumstances
 from quorumquake.cluster.sim.bugs.bug import Bug, planted
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 from tests.support import properties
 
 SCENARIOS = Path(__file__).parents[2] / "scenarios"

@@ -4,8 +4,8 @@ import pytest
 
 from quorumquake.cluster.sim.bugs.bug import Bug, planted
 from quorumquake.cluster.sim.feed import RegionFeed
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 from tests.support import properties
 
 

@@ -18,8 +18,8 @@ from quorumquake.cluster.tikv.settings.disk_size import disk_size
 from quorumquake.harness.config.preload import Preload
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.stored_keys import encode_key
-from quorumquake.harness.features.settling.regions import RegionProbe
 from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.stalls.regions import RegionProbe
 
 pytestmark = pytest.mark.usefixtures("assumed_engine")
 

@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from quorumquake.harness.campaigns.drill.limits import DrillLimit
-from quorumquake.harness.campaigns.drill.result import planned_result, with_repeats
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.drill.limits import DrillLimit
+from quorumquake.harness.drill.result import planned_result, with_repeats
 from quorumquake.harness.records.drill.table import Down, Row, Seconds, Service, Table, Transfers
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.reports.campaigns.trial import verdict_of

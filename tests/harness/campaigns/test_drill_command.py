@@ -7,12 +7,12 @@ from contextlib import nullcontext
 
 import pytest
 
-from quorumquake.harness.campaigns.drill import command
-from quorumquake.harness.campaigns.drill.plan import PlannedDrill
-from quorumquake.harness.campaigns.gate import _drills, read_gate, run_gate
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.drill import command
+from quorumquake.harness.drill.plan import PlannedDrill
+from quorumquake.harness.gate.command import _drills, read_gate, run_gate
 from quorumquake.harness.records.drill.table import Service, Table
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.reports.campaigns.trial import RunOutcome
@@ -91,7 +91,7 @@ def test_a_gate_has_a_drill_for_each_version_and_one_for_the_upgrade(tmp_path):
 
 
 def test_repeats_that_an_interruption_prevented_are_no_runs_and_no_pass(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorumquake.harness.campaigns.drill.result.table_of", lambda _: repeat(row()).table)
+    monkeypatch.setattr("quorumquake.harness.drill.result.table_of", lambda _: repeat(row()).table)
     planned = PlannedDrill({"repeat": 3, "out": str(tmp_path)}, [])
     valid = RunOutcome(ExitCode.VALID, str(planned.open_folder() / "run"), "", "")
     result = planned.conclude(dict(zip(planned.specs, [valid, INTERRUPTED_OUTCOME, INTERRUPTED_OUTCOME], strict=True)))

@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 from scipy.stats import mannwhitneyu
 
-from quorumquake.harness.campaigns.drill.compare import comparison_of
-from quorumquake.harness.campaigns.drill.rank_test import judge_shift
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.drill.compare import comparison_of
+from quorumquake.harness.drill.rank_test import judge_shift
 from quorumquake.harness.records.drill.table import Row
 from quorumquake.reports.drill.result import Figure
 from tests.harness.campaigns.drill_cases import SKIPPED, SPOILT, drill, repeat, row

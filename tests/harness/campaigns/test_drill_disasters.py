@@ -8,13 +8,13 @@ import pytest
 from quorumquake.cluster.tikv.pd.two_sites import rules_of
 from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
 from quorumquake.cluster.tikv.setup.store import RunNeeds
-from quorumquake.harness.campaigns.drill.parts import joined
-from quorumquake.harness.campaigns.drill.plan import PlannedDrill
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.drill.parts import joined
+from quorumquake.harness.drill.plan import PlannedDrill
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.table import Transfers
 from quorumquake.harness.run.clusters import needs_of, without_engine

@@ -6,12 +6,12 @@ import shutil
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.drill.folder import read_drill, write_drill_report
-from quorumquake.harness.campaigns.drill.limits import DrillLimit
-from quorumquake.harness.campaigns.drill.plan import PlannedDrill
 from quorumquake.harness.campaigns.trial import INTERRUPTED_OUTCOME
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.drill.folder import read_drill, write_drill_report
+from quorumquake.harness.drill.limits import DrillLimit
+from quorumquake.harness.drill.plan import PlannedDrill
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.table import DRILL_CHECKER
 from quorumquake.harness.records.results import Results

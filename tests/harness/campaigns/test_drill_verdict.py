@@ -5,10 +5,10 @@ import xml.etree.ElementTree as ET
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.drill.limits import DrillLimit
-from quorumquake.harness.campaigns.drill.parts import joined
-from quorumquake.harness.campaigns.drill.plan import as_outcome
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.drill.limits import DrillLimit
+from quorumquake.harness.drill.parts import joined
+from quorumquake.harness.drill.plan import as_outcome
 from quorumquake.harness.records.drill.table import Down, Seconds, Service
 from quorumquake.harness.records.losses import PERMITTED
 from quorumquake.reports.campaigns.ci_output import junit

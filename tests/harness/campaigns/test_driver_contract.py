@@ -11,17 +11,17 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.driver_contract import link
-from quorumquake.harness.campaigns.driver_contract.suite import (
+from quorumquake.harness.cli import invoke
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.test_driver import link
+from quorumquake.harness.test_driver.suite import (
     OPTIONAL_WORDS,
     RAW_CALLS,
     TESTS,
     TRANSACTIONS,
     ContractSuite,
 )
-from quorumquake.harness.campaigns.driver_contract.without_cluster import WITHOUT_CLUSTER
-from quorumquake.harness.cli import invoke
-from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.test_driver.without_cluster import WITHOUT_CLUSTER
 from quorumquake.reports.test_driver.views import contract_text
 from tests.support import memory_driver
 

@@ -7,15 +7,15 @@ import msgspec
 import pytest
 
 from quorumquake.checkers.fuzz.programs import Violation
-from quorumquake.harness.campaigns.fuzz.tally import write_finding, write_result
-from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
-from quorumquake.harness.campaigns.rounds.summary import summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import Recognition
+from quorumquake.harness.explore.rounds.summary import summarise_search
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.fuzz.tally import write_finding, write_result
+from quorumquake.harness.fuzz.trial import outcome_of_programs
 from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
 from quorumquake.reports.fuzz.views import fuzz_text, render_fuzz

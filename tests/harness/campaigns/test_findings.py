@@ -7,11 +7,6 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.run.server_exits import ServerExits
-from quorumquake.harness.campaigns.fuzz.crashes import breakdown_finding
-from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
-from quorumquake.harness.campaigns.fuzz.watched import Breakdown
-from quorumquake.harness.campaigns.rounds.summary import summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.check.findings import anomalies_by_sort, findings_of
 from quorumquake.harness.check.known_file import general_text
 from quorumquake.harness.core.errors import ExitCode
@@ -20,6 +15,11 @@ from quorumquake.harness.core.known import KnownAnomaly, Recognition
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.panics import panic_signature
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.explore.rounds.summary import summarise_search
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.fuzz.crashes import breakdown_finding
+from quorumquake.harness.fuzz.trial import outcome_of_programs
+from quorumquake.harness.fuzz.watched import Breakdown
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit

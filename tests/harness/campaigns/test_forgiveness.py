@@ -11,19 +11,19 @@ from quorumquake.checkers.known import accept
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.harness.campaigns import trial
-from quorumquake.harness.campaigns.fuzz.missed import missed_options
-from quorumquake.harness.campaigns.rounds.deep_run import round_spec, summarise_run
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.sorts.programs import Programs
-from quorumquake.harness.campaigns.rounds.summary import code_of_search, why_blind
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
-from quorumquake.harness.campaigns.simulated.tally import SimulatedTally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import UNKNOWN
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.explore.rounds.deep_run import round_spec, summarise_run
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.sorts.programs import Programs
+from quorumquake.harness.explore.rounds.summary import code_of_search, why_blind
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.explore.simulated.tally import SimulatedTally
+from quorumquake.harness.fuzz.missed import missed_options
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.results import Results

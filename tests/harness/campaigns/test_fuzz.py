@@ -10,18 +10,18 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.fuzz.programs import Violation
-from quorumquake.harness.campaigns.fuzz.calls import left_out
-from quorumquake.harness.campaigns.fuzz.draw import draw_programs, with_edges, with_subscriptions
-from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
-from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
-from quorumquake.harness.campaigns.fuzz.shrink import shrink
-from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
-from quorumquake.harness.campaigns.fuzz.triage import REPETITIONS, SHRINK_S
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.known import Recognition
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.fuzz.calls import left_out
+from quorumquake.harness.fuzz.draw import draw_programs, with_edges, with_subscriptions
+from quorumquake.harness.fuzz.policy import ShrinkPolicy
+from quorumquake.harness.fuzz.search import FuzzSearch
+from quorumquake.harness.fuzz.shrink import shrink
+from quorumquake.harness.fuzz.tally import FuzzTally
+from quorumquake.harness.fuzz.triage import REPETITIONS, SHRINK_S
 from quorumquake.harness.records.fuzz.steps import EDGES, FAULTS, KINDS, READS
 from quorumquake.reports.campaigns.ci_output import junit
 from quorumquake.reports.fuzz.result import FuzzFinding, FuzzResult
@@ -157,7 +157,7 @@ def test_two_bugs_that_break_the_same_rule_are_two_findings_although_the_frequen
 
 def test_a_search_that_must_stop_keeps_its_failures_for_the_next_one_to_shrink(monkeypatch):
     programs = [program_of("1 put a; 0 get a"), program_of("1 put c; 0 get c"), program_of("1 put a; 0 get a stale")]
-    monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.search.draw_programs", lambda *_: programs)
+    monkeypatch.setattr("quorumquake.harness.fuzz.search.draw_programs", lambda *_: programs)
     ran = []
 
     def run(programs):
@@ -181,7 +181,7 @@ def test_a_known_bug_takes_no_failure_whose_record_does_not_prove_it(monkeypatch
     """Both bugs break one rule by the same kinds of steps. Only the key shows the cause."""
     known = Recognition("on-c", "a title", "a link", "master", "matches")
     programs = [program_of("0 get c"), program_of("1 put a; 0 get c"), program_of("0 get a")]
-    monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.search.draw_programs", lambda *_: programs)
+    monkeypatch.setattr("quorumquake.harness.fuzz.search.draw_programs", lambda *_: programs)
 
     def run(programs):
         return [carry_out(each, lambda step, _: step.call == "get") for each in programs]
@@ -233,7 +233,7 @@ def test_a_stuck_call_is_a_finding_only_if_it_shows_again(monkeypatch, is_repeat
         lambda programs: list(map(run_one, programs)), lambda: False, print, lambda _: None, tally, policy=PATIENT
     )
     if is_search:
-        monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.search.draw_programs", lambda *_: [program])
+        monkeypatch.setattr("quorumquake.harness.fuzz.search.draw_programs", lambda *_: [program])
         search.explore(0)
     else:
         search.repeat(program)

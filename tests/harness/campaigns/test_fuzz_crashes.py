@@ -13,9 +13,9 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.tikv.clients.client_go.fuzz.interpreter import Interpreters
 from quorumquake.harness.campaigns import loop
-from quorumquake.harness.campaigns.fuzz import command, crashes, search, session, triage, watched
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.fuzz import command, crashes, search, session, triage, watched
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.fuzz.views import fuzz_text
 from quorumquake.reports.terminal.pace import paced_say

@@ -9,12 +9,12 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.api import Capability, Evidence
-from quorumquake.harness.campaigns.fuzz.command import run_fuzz
-from quorumquake.harness.campaigns.fuzz.faults import FAULT_LOG, ProgramFaults
-from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
-from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.fuzz.command import run_fuzz
+from quorumquake.harness.fuzz.faults import FAULT_LOG, ProgramFaults
+from quorumquake.harness.fuzz.search import FuzzSearch
+from quorumquake.harness.fuzz.tally import FuzzTally
 from quorumquake.harness.history.run_folder import JOURNAL, open_entries
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.nemesis.journal_healing import heal_from_journal

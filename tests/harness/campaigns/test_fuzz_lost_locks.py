@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.fuzz.programs import judge
-from quorumquake.harness.campaigns.fuzz import calm
-from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
+from quorumquake.harness.fuzz import calm
+from quorumquake.harness.fuzz.trial import outcome_of_programs
 from quorumquake.harness.records.fuzz.steps import HeldLock
 from quorumquake.harness.records.shipped import shipped_findings
 from quorumquake.harness.records.stalls.probes import ReplicaState

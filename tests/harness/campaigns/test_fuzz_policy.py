@@ -5,12 +5,12 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.fuzz.programs import Violation, judge
-from quorumquake.harness.campaigns.fuzz import search as module
-from quorumquake.harness.campaigns.fuzz import triage
-from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
-from quorumquake.harness.campaigns.fuzz.tally import FuzzTally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly, Recognition
+from quorumquake.harness.fuzz import search as module
+from quorumquake.harness.fuzz import triage
+from quorumquake.harness.fuzz.policy import ShrinkPolicy
+from quorumquake.harness.fuzz.tally import FuzzTally
 from quorumquake.reports.fuzz.result import FuzzResult
 from tests.support.programs import carry_out, program_of
 

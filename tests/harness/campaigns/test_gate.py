@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.harness.campaigns.gate import _runs, read_gate, run_gate
-from quorumquake.harness.campaigns.gate_runner import GateRunner
 from quorumquake.harness.config.option_types import SEEDS
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.text import count
+from quorumquake.harness.gate.command import _runs, read_gate, run_gate
+from quorumquake.harness.gate.runner import GateRunner
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run import clusters
 from quorumquake.harness.run.plan import make_spec
@@ -214,7 +214,7 @@ def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(clusters, "SimCluster", Crashing)
     monkeypatch.setattr(Crashing, "panics", panics)
-    monkeypatch.setattr("quorumquake.harness.campaigns.gate.processes", lambda **_: Inline())
+    monkeypatch.setattr("quorumquake.harness.gate.command.processes", lambda **_: Inline())
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     Path("known.toml").write_text(KNOWN)

@@ -10,12 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns import compare, gate
-from quorumquake.harness.campaigns.gate_runner import ATTEMPTS
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.cli import guarded, invoke
+from quorumquake.harness.compare import command as compare
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
+from quorumquake.harness.gate import command as gate
+from quorumquake.harness.gate.runner import ATTEMPTS
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.reports.campaigns.trial import RunOutcome

@@ -8,13 +8,15 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from quorumquake.harness.campaigns import gate, gate_runner, trial
+from quorumquake.harness.campaigns import trial
 from quorumquake.harness.campaigns.batch import publish
 from quorumquake.harness.campaigns.batch import tested_words as words_on
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.broken_rule import Breach, BrokenRule
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.gate import command as gate
+from quorumquake.harness.gate import runner
 from quorumquake.harness.records.rules import RuleResults
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.run.run import run
@@ -149,7 +151,7 @@ def test_a_run_is_counted_before_the_next_one_begins(monkeypatch):
     monkeypatch.setattr(live, "end", lambda name, _: events.append(f"end {name}"))
     specs = {name: spec_of("bank", {"cluster": "docker", "nemesis": (), "out": name}, {}) for name in "ab"}
     with ThreadPoolExecutor(1) as executor:
-        gate_runner.run_round(specs, gate_runner.GateRunner(executor), [], live)
+        runner.run_round(specs, runner.GateRunner(executor), [], live)
     assert events == ["begin a", "end a", "begin b", "end b"]
 
 

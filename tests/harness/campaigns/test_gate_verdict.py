@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns import gate
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.gate import command as gate
 from quorumquake.reports.campaigns.trial import RunOutcome
 
 

@@ -12,10 +12,10 @@ from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.docker.objects import FoundCluster
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.cluster.tikv_in_docker import cluster as docker_cluster
-from quorumquake.harness.campaigns import guarantees as command
-from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.guarantees import command
+from quorumquake.harness.guarantees.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.campaigns.trial import RunOutcome

@@ -5,23 +5,23 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns.folders import write_search_report
 from quorumquake.harness.campaigns.loop import Limits, carry_out
-from quorumquake.harness.campaigns.rounds import one_round
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.corpus import Corpus
-from quorumquake.harness.campaigns.rounds.deep_run import DeepRun
-from quorumquake.harness.campaigns.rounds.draw import draw_next
-from quorumquake.harness.campaigns.rounds.one_round import RoundResult
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.sorts.outage import OUTAGES
-from quorumquake.harness.campaigns.rounds.source import Rounds
-from quorumquake.harness.campaigns.rounds.summary import summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import write_tally
+from quorumquake.harness.cli.search_folders import write_search_report
 from quorumquake.harness.config.small_limits import LIMIT_NAMES
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.explore.rounds import one_round
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.corpus import Corpus
+from quorumquake.harness.explore.rounds.deep_run import DeepRun
+from quorumquake.harness.explore.rounds.draw import draw_next
+from quorumquake.harness.explore.rounds.one_round import RoundResult
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.sorts.outage import OUTAGES
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.summary import summarise_search
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.reports.explore.rounds_views import rounds_text
 from tests.support.released_rounds import only_released_sorts

@@ -7,9 +7,9 @@ from ipaddress import IPv4Network
 import pytest
 
 from quorumquake.cluster.hosts.docker.capacity import Capacity
-from quorumquake.harness.campaigns.fuzz.lockstep import servers_of
 from quorumquake.harness.campaigns.job_plan import Demand, plan_jobs
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.fuzz.lockstep import servers_of
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.system.memory import GB
 

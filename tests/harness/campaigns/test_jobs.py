@@ -8,17 +8,18 @@ from concurrent.futures import Future, ThreadPoolExecutor
 import pytest
 
 from quorumquake.cluster.hosts.docker.capacity import Capacity
-from quorumquake.harness.campaigns import gate, jobs, loop
+from quorumquake.harness.campaigns import jobs, loop
 from quorumquake.harness.campaigns.job_plan import Demand
 from quorumquake.harness.campaigns.processes import _ProcessExecutor
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.one_round import RoundResult
-from quorumquake.harness.campaigns.rounds.source import Rounds
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.campaigns.workers import SlotWorker, ThisThread, Worker
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.one_round import RoundResult
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.gate import command as gate
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.system import slot as slots
 from quorumquake.harness.system.memory import GB
@@ -141,7 +142,7 @@ def orders(folder, number, earlier=(), **options):
 
 
 def test_rounds_are_not_shortened_for_sorts_that_other_jobs_take(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorumquake.harness.campaigns.rounds.source.time.monotonic", lambda: 0)
+    monkeypatch.setattr("quorumquake.harness.explore.rounds.source.time.monotonic", lambda: 0)
     (alone,), (shared,) = (orders(tmp_path, 1, deadline=400, jobs=each)[1] for each in (1, 16))
     assert (alone.length_s, shared.length_s) == (60, 120)
 

@@ -8,20 +8,20 @@ import pytest
 
 from quorumquake.checkers.shipped.programs import PROVABLE
 from quorumquake.checkers.shipped.runs import acceptable_findings
-from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
-from quorumquake.harness.campaigns.rounds import one_round
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.draw import draw_next
-from quorumquake.harness.campaigns.rounds.left_out import TRIGGERS, leave_out_triggers, without_triggers
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.sorts.outage import OUTAGES
-from quorumquake.harness.campaigns.rounds.sorts.programs import FUZZ
-from quorumquake.harness.campaigns.rounds.source import Rounds
-from quorumquake.harness.campaigns.rounds.summary import summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.explore.rounds import one_round
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.draw import draw_next
+from quorumquake.harness.explore.rounds.left_out import TRIGGERS, leave_out_triggers, without_triggers
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.sorts.outage import OUTAGES
+from quorumquake.harness.explore.rounds.sorts.programs import FUZZ
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.summary import summarise_search
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.fuzz.trial import ProgramTrial
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.fuzz.steps import KINDS
 from quorumquake.harness.records.shipped import shipped_findings

@@ -2,18 +2,18 @@
 
 import pytest
 
-from quorumquake.harness.campaigns.real_shrink.search import Variant
-from quorumquake.harness.campaigns.real_shrink.variants import VariantScenarios, options_in_docker
-from quorumquake.harness.campaigns.rounds.catalogue import sort_of
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.draw import draw_next
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.sorts.outage import OUTAGES, reasons_against_outages
-from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
-from quorumquake.harness.campaigns.simulated.draw import RunSearch
+from quorumquake.harness.explore.rounds.catalogue import sort_of
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.draw import draw_next
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.sorts.outage import OUTAGES, reasons_against_outages
+from quorumquake.harness.explore.rounds.tally import Recipe, RoundsTally
+from quorumquake.harness.explore.simulated.draw import RunSearch
 from quorumquake.harness.history.fault_table import OUTAGE_KINDS
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.shrink.real.search import Variant
+from quorumquake.harness.shrink.real.variants import VariantScenarios, options_in_docker
 from tests.support.rounds import draw_of, plan_round
 
 GIVEN = {"client": "client-go"}

@@ -2,11 +2,11 @@
 
 import pytest
 
-from quorumquake.harness.campaigns.past_bugs import SCENARIOS, past_bugs, why_incomplete
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.past_bugs.command import SCENARIOS, past_bugs, why_incomplete
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario

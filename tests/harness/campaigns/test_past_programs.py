@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.fuzz.tally import TRACES
-from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
-from quorumquake.harness.campaigns.past_bugs import SCENARIOS, unknown_without_sequence
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.fuzz.tally import TRACES
+from quorumquake.harness.fuzz.trial import ProgramTrial
+from quorumquake.harness.past_bugs.command import SCENARIOS, unknown_without_sequence
 from quorumquake.harness.records.fuzz.steps import Program, StepOutcome, Trace
 from quorumquake.reports.campaigns.trial import RunOutcome
 from tests.support.programs import program_of

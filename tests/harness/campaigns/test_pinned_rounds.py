@@ -8,16 +8,16 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.fuzz.trial import ProgramTrial
-from quorumquake.harness.campaigns.rounds.corpus import Corpus
-from quorumquake.harness.campaigns.rounds.left_out import leave_out_triggers
-from quorumquake.harness.campaigns.rounds.one_round import RoundResult, run_round
-from quorumquake.harness.campaigns.rounds.source import Rounds
-from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.core.broken_rule import BROKEN_RULE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.explore.rounds.corpus import Corpus
+from quorumquake.harness.explore.rounds.left_out import leave_out_triggers
+from quorumquake.harness.explore.rounds.one_round import RoundResult, run_round
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.tally import Round, RoundsTally
+from quorumquake.harness.fuzz.trial import ProgramTrial
 from quorumquake.harness.run.clusters import settings_of, without_engine
 from quorumquake.harness.run.servers import with_topology_read
 from tests.support.released_rounds import NEMESES, OUTAGES, only_released_sorts, released_fields

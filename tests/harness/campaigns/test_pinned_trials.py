@@ -5,10 +5,10 @@ import hashlib
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns import soak
-from quorumquake.harness.campaigns.fuzz.draw import draw_programs
-from quorumquake.harness.campaigns.simulated.draw import RunSearch
+from quorumquake.harness.explore.simulated.draw import RunSearch
+from quorumquake.harness.fuzz.draw import draw_programs
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.selftest import soak
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.reports.explore.rounds import RoundsFinding, RoundsSummary
 from quorumquake.reports.explore.simulated import SearchFinding, SearchSummary

@@ -6,16 +6,16 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.harness.campaigns.loop import Limits, carry_out
-from quorumquake.harness.campaigns.rounds.catalogue import sort_of
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.components import COMPONENTS, component_of
-from quorumquake.harness.campaigns.rounds.one_round import RoundResult
-from quorumquake.harness.campaigns.rounds.pull_request import add_diff, require_single_requests, written_lcov
-from quorumquake.harness.campaigns.rounds.source import Rounds
-from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.explore.rounds.catalogue import sort_of
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.components import COMPONENTS, component_of
+from quorumquake.harness.explore.rounds.one_round import RoundResult
+from quorumquake.harness.explore.rounds.pull_request import add_diff, require_single_requests, written_lcov
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.records.changed_code import ChangedCode, CodeFunction, CodeLine, LineCounts
 from quorumquake.harness.records.diffs import parse_diff
 from quorumquake.nemesis.failpoint_faults import FailpointDelay

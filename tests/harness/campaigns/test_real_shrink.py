@@ -7,7 +7,6 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
-from quorumquake.harness.campaigns.real_shrink import command
 from quorumquake.harness.check.findings import sort_of
 from quorumquake.harness.cli import commands, guarded, invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -15,6 +14,7 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.shrink.real import command
 from tests.support.broken_rules import FORGOTTEN, broken, rules_with
 from tests.support.relabelled_runs import edit_json, invalid_run_on_users_cluster
 

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from quorumquake.harness.campaigns.real_shrink.search import OVERHEAD_S, Repeat, Variant, VariantSearch
-from quorumquake.harness.campaigns.real_shrink.suspicion import EARLIER, NEARBY, TOUCHED
+from quorumquake.harness.shrink.real.search import OVERHEAD_S, Repeat, Variant, VariantSearch
+from quorumquake.harness.shrink.real.suspicion import EARLIER, NEARBY, TOUCHED
 
 KINDS = [f"kind{number}" for number in range(24)]
 LENGTH_S = 150

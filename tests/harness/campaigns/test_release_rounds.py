@@ -2,11 +2,11 @@
 
 import pytest
 
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.draw import draw_next
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.sorts.outage import reasons_against_outages
-from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.draw import draw_next
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.sorts.outage import reasons_against_outages
+from quorumquake.harness.explore.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.run.clusters import without_engine
 from tests.support.rounds import plan_round
 

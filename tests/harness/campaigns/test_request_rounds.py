@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns.rounds.choices import SINGLE_REQUESTS, usual_nemeses
-from quorumquake.harness.campaigns.rounds.draw import draw_next
-from quorumquake.harness.campaigns.rounds.left_out import TRIGGERS, leave_out_triggers, without_triggers
-from quorumquake.harness.campaigns.rounds.one_round import run_round
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.sorts.outage import OUTAGES
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.explore.rounds.choices import SINGLE_REQUESTS, usual_nemeses
+from quorumquake.harness.explore.rounds.draw import draw_next
+from quorumquake.harness.explore.rounds.left_out import TRIGGERS, leave_out_triggers, without_triggers
+from quorumquake.harness.explore.rounds.one_round import run_round
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.sorts.outage import OUTAGES
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.records.fuzz.request_steps import BASIC, KINDS
 from quorumquake.reports.explore.rounds_views import rounds_text
 from tests.support.request_results import BROKEN, made_up_searches

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from quorumquake.harness.campaigns.rounds.states import answer_states, metric_states, order_states, recorded_states
+from quorumquake.harness.explore.rounds.states import answer_states, metric_states, order_states, recorded_states
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.store_message import PASSED, Command, Entry, Message
 from quorumquake.harness.history.traced_request import StoreAnswer, TracedRequest

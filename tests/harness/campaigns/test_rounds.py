@@ -12,23 +12,7 @@ import pytest
 
 from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.cluster.tikv.settings.varied import draw_settings
-from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.campaigns.loop import carry_out
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.command import limits_of, survey
-from quorumquake.harness.campaigns.rounds.deep_run import fault_state, round_spec, summarise_run
-from quorumquake.harness.campaigns.rounds.length import next_length_s
-from quorumquake.harness.campaigns.rounds.one_round import RoundResult
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.source import Rounds
-from quorumquake.harness.campaigns.rounds.summary import (
-    code_of_rounds,
-    grouped_findings,
-    shared_traits,
-    summarise_search,
-)
-from quorumquake.harness.campaigns.rounds.survey import EngineSurvey
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import TALLY, read_tally, reserved, write_tally
 from quorumquake.harness.check.findings import failure_finding, findings_of
 from quorumquake.harness.cli import invoke
@@ -39,6 +23,22 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.command import limits_of, survey
+from quorumquake.harness.explore.rounds.deep_run import fault_state, round_spec, summarise_run
+from quorumquake.harness.explore.rounds.length import next_length_s
+from quorumquake.harness.explore.rounds.one_round import RoundResult
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.summary import (
+    code_of_rounds,
+    grouped_findings,
+    shared_traits,
+    summarise_search,
+)
+from quorumquake.harness.explore.rounds.survey import EngineSurvey
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.fuzz.trial import outcome_of_programs
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.records.fuzz.steps import Program, Step, StepOutcome, Trace
 from quorumquake.harness.records.results import Results

@@ -3,20 +3,20 @@
 import pytest
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.folders import drafted_entries, open_anomalies, write_search_report
-from quorumquake.harness.campaigns.rounds.catalogue import SORTS, sort_of
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
-from quorumquake.harness.campaigns.rounds.draw import draw_next
-from quorumquake.harness.campaigns.rounds.groups import deserves_folder
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.source import Rounds
-from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally, write_tally
+from quorumquake.harness.cli.search_folders import drafted_entries, open_anomalies, write_search_report
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
 from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.explore.rounds.catalogue import SORTS, sort_of
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.deep_run import summarise_run
+from quorumquake.harness.explore.rounds.draw import draw_next
+from quorumquake.harness.explore.rounds.groups import deserves_folder
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.shipped import shipped_findings

@@ -12,13 +12,13 @@ import pytest
 
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.campaigns import trial
-from quorumquake.harness.campaigns.simulated import command, source
-from quorumquake.harness.campaigns.simulated.draw import GENERATION, RunSearch
 from quorumquake.harness.campaigns.trial import RunTrial, SimulatedTrial
 from quorumquake.harness.campaigns.workers import MANY, Worker
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.explore.simulated import command, source
+from quorumquake.harness.explore.simulated.draw import GENERATION, RunSearch
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.reports.campaigns.trial import RunOutcome
 from quorumquake.workloads.parts.registry import WORKLOADS

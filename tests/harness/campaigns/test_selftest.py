@@ -7,15 +7,15 @@ import pytest
 
 from quorumquake.cluster.sim.bugs.bug import planted
 from quorumquake.cluster.sim.bugs.transactions import SKIP_WRITE_CONFLICT
-from quorumquake.harness.campaigns import selftest as selftesting
-from quorumquake.harness.campaigns import soak as soaking
-from quorumquake.harness.campaigns.selftest import selftest
-from quorumquake.harness.campaigns.soak import soak
 from quorumquake.harness.campaigns.workers import ThisThread
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.harness.selftest import command as selftesting
+from quorumquake.harness.selftest import soak as soaking
+from quorumquake.harness.selftest.command import selftest
+from quorumquake.harness.selftest.soak import soak
 from quorumquake.reports.selftest.result import PlantedBugRow
 
 

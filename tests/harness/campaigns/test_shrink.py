@@ -9,11 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.shrink import leave_out, shrink, simulate_and_judge
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import read_scenario, write_scenario
+from quorumquake.harness.shrink.simulated import leave_out, shrink, simulate_and_judge
 
 
 @given(st.integers(1, 60), st.sets(st.integers(0, 59)), st.integers(1, 9))

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns.rounds import catalogue, draw
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.sort import Repeat, Sort
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.explore.rounds import catalogue, draw
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.sort import Repeat, Sort
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.history.run_folder import RunFolder
 from tests.support.rounds import search_in_memory
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.draw import draw_next, draw_sample
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.sorts.storms import Storms
-from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.draw import draw_next, draw_sample
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.tally import Round, RoundsTally
+from quorumquake.harness.storm.rounds import Storms
 
 pytestmark = pytest.mark.usefixtures("assumed_engine")
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from quorumquake.harness.campaigns.rounds.catalogue import sort_of
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.draw import draw_next
-from quorumquake.harness.campaigns.rounds.left_out import leave_out_triggers
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.explore.rounds.catalogue import sort_of
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.draw import draw_next
+from quorumquake.harness.explore.rounds.left_out import leave_out_triggers
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.tally import Round, RoundsTally
 
 pytestmark = pytest.mark.usefixtures("assumed_engine")
 

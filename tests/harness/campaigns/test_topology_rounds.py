@@ -6,14 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.harness.campaigns.rounds import survey
-from quorumquake.harness.campaigns.rounds.deep_run import round_spec
-from quorumquake.harness.campaigns.rounds.draw import draw_next
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.sorts.programs import FUZZ
-from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.campaigns.tally import continued, write_tally
 from quorumquake.harness.config.command_options import FIXED_IN_ROUNDS
+from quorumquake.harness.explore.rounds import survey
+from quorumquake.harness.explore.rounds.deep_run import round_spec
+from quorumquake.harness.explore.rounds.draw import draw_next
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.sorts.programs import FUZZ
+from quorumquake.harness.explore.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.servers import with_topology_read
 

@@ -5,19 +5,19 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.harness.campaigns.rounds import source
-from quorumquake.harness.campaigns.rounds.catalogue import sort_of
-from quorumquake.harness.campaigns.rounds.choices import usual_nemeses
-from quorumquake.harness.campaigns.rounds.draw import draw_sample
-from quorumquake.harness.campaigns.rounds.length import fits, next_length_s
-from quorumquake.harness.campaigns.rounds.one_round import RoundResult
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.sorts.backups import WithBackups
-from quorumquake.harness.campaigns.rounds.sorts.outage import OUTAGES
-from quorumquake.harness.campaigns.rounds.summary import summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Round, RoundsTally
+from quorumquake.harness.backups.rounds import WithBackups
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.finding import Finding
+from quorumquake.harness.explore.rounds import source
+from quorumquake.harness.explore.rounds.catalogue import sort_of
+from quorumquake.harness.explore.rounds.choices import usual_nemeses
+from quorumquake.harness.explore.rounds.draw import draw_sample
+from quorumquake.harness.explore.rounds.length import fits, next_length_s
+from quorumquake.harness.explore.rounds.one_round import RoundResult
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.sorts.outage import OUTAGES
+from quorumquake.harness.explore.rounds.summary import summarise_search
+from quorumquake.harness.explore.rounds.tally import Round, RoundsTally
 from quorumquake.reports.explore.rounds_views import rounds_text
 from tests.support.scripted_worker import Scripted
 

@@ -12,7 +12,7 @@ import pytest
 
 from quorumquake.cluster.hosts.docker import helper, images, locality
 from quorumquake.cluster.hosts.docker.free_memory import FreeMemory
-from quorumquake.harness.cli import doctor
+from quorumquake.harness.cli.doctor import command as doctor
 from quorumquake.harness.cli.parser import invoke
 from quorumquake.harness.core.errors import ExitCode
 

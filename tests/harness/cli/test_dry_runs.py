@@ -10,10 +10,10 @@ import pytest
 
 from quorumquake.cluster.hosts.docker import engine, local_images, locality
 from quorumquake.cluster.tikv.clients.client_rust import build as rust_build
-from quorumquake.harness.campaigns.rounds import command as rounds
 from quorumquake.harness.campaigns.workers import Worker
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.explore.rounds import command as rounds
 
 DIFF = """\
 --- a/src/storage/txn/commands/prewrite.rs

@@ -7,11 +7,11 @@ import click
 import pytest
 
 from quorumquake import BUGS, WORKLOADS
-from quorumquake.harness.campaigns.past_bugs import SCENARIOS
-from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.cli.parser import cli, invoke
 from quorumquake.harness.config.option_types import ISOLATION_LEVELS
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.guarantees.promises import GUARANTEES
+from quorumquake.harness.past_bugs.command import SCENARIOS
 from quorumquake.harness.records.drill.table import FAILURES
 from tests.support.forked import quorumquake
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from quorumquake.harness.campaigns.compare_conditions import other_options
-from quorumquake.harness.campaigns.real_shrink.variants import options_in_docker
+from quorumquake.harness.compare.conditions import other_options
 from quorumquake.harness.config.given_options import docker_options, read_file
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.run.scenario import scenario_of, scenario_text
+from quorumquake.harness.shrink.real.variants import options_in_docker
 from quorumquake.nemesis.schedule import Schedule
 from tests.support.forked import quorumquake
 

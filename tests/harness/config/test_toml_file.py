@@ -6,11 +6,11 @@ import codecs
 
 import pytest
 
-from quorumquake.harness.campaigns.gate import read_gate
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.given_options import read_file, run_fields
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.gate.command import read_gate
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.workloads.parts.http_mapping import read_mapping
 

@@ -16,9 +16,9 @@ from quorumquake.harness.cli import invoke
 from quorumquake.harness.cli.run_checks import run_output
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.features import broken_rules
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.rules import RuleResults
+from quorumquake.harness.rules import feature as broken_rules
 from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import check_of, write_report

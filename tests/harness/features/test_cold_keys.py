@@ -13,9 +13,9 @@ from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import COLD_KEYS, INFO, NEMESIS, Op
+from quorumquake.harness.deep import cold_keys
+from quorumquake.harness.deep.cold_keys import CHANGES, KEYS, ColdKeys, ColdStore, value_of, version_of
 from quorumquake.harness.features import catalogue
-from quorumquake.harness.features.deep import cold_keys
-from quorumquake.harness.features.deep.cold_keys import CHANGES, KEYS, ColdKeys, ColdStore, value_of, version_of
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run

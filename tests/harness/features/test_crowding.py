@@ -7,17 +7,17 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.crowding import doubt_timed
-from quorumquake.harness.campaigns.gate_limits import GateLimit, limited
-from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.summary import code_of_search, why_blind
-from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.check.merge import Merger
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.explore.rounds.deep_run import summarise_run
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.summary import code_of_search, why_blind
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
 from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.crowding import Crowding
+from quorumquake.harness.gate.limits import GateLimit, limited
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records import crowding
 from quorumquake.harness.records.crowding import MACHINE, Sample, watching_machine

@@ -10,15 +10,15 @@ import pytest
 from quorumquake.cluster.api.errors import LostValue
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.tikv.setup.layout import config_of
-from quorumquake.harness.campaigns.gate import GateFile, _runs
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import FAIL, INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.gate.command import GateFile, _runs
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.reports.words.verdicts import modes_used
 from tests.harness.config.test_options import parse
 

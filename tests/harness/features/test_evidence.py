@@ -14,9 +14,9 @@ from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.op import OK, Op
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.core.verdict import Anomaly, Verdict
-from quorumquake.harness.features.evidence import early_check
-from quorumquake.harness.features.evidence.feature import MOST_KEYS, MvccEvidence
-from quorumquake.harness.features.evidence.keys import AnomalyCase, KeyFinder
+from quorumquake.harness.evidence import early_check
+from quorumquake.harness.evidence.feature import MOST_KEYS, MvccEvidence
+from quorumquake.harness.evidence.keys import AnomalyCase, KeyFinder
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.mvcc_records import read_captures

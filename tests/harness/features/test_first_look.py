@@ -11,10 +11,10 @@ from quorumquake.cluster.api.stalls import Answer, MetLock, SafeTs
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.stalls import SimProbes
 from quorumquake.cluster.tikv.settings.timers import timers_of
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
-from quorumquake.harness.features.settling.feature import Settling
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.shrink.simulated import simulate_and_judge
+from quorumquake.harness.stalls.feature import Settling
 
 RUN_S = 60
 QUICK = Timers(1_000, 1_000, 1_000, 1_000, 3_000, region_heartbeat_ms=2_000, stale_check_ms=0)

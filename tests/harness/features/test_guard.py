@@ -15,8 +15,8 @@ FOLDERS = ("harness", "workloads", "nemesis", "checkers", "reports", "cluster")
 
 # The options and the properties made from them, by the path of the feature that may read them.
 GUARDED = {
-    "harness/features/deep/": {"deep", "kv_layers"},
-    "harness/features/upgrade/": {"upgrade_to", "upgrade-to"},
+    "harness/deep/": {"deep", "kv_layers"},
+    "harness/upgrade/": {"upgrade_to", "upgrade-to"},
     "harness/features/known.py": {"spec.accepted"},
 }
 # All other reads. "if" marks one in a condition.
@@ -29,13 +29,13 @@ ALLOWED = {
     "harness/cli/parser.py": ["deep", "deep", "upgrade-to"],  # the commands that accept them
     "harness/config/command_options.py": ["upgrade-to"],  # a drill accepts it
     "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
-    "harness/campaigns/gate.py": ["upgrade-to"],  # gives it to its runs
-    "harness/campaigns/drill/parts.py": ["if upgrade-to", "if upgrade-to"],  # gives it to no run with a disaster
-    "harness/campaigns/rounds/deep_run.py": ["deep"],  # gives it to every round
-    "harness/campaigns/real_shrink/variants.py": ["deep", "deep", "upgrade-to"],  # gives them to the repeats, or not
-    "harness/campaigns/compare_conditions.py": ["upgrade-to"],  # may differ between the two sides
+    "harness/gate/command.py": ["upgrade-to"],  # gives it to its runs
+    "harness/drill/parts.py": ["if upgrade-to", "if upgrade-to"],  # gives it to no run with a disaster
+    "harness/explore/rounds/deep_run.py": ["deep"],  # gives it to every round
+    "harness/shrink/real/variants.py": ["deep", "deep", "upgrade-to"],  # gives them to the repeats, or not
+    "harness/compare/conditions.py": ["upgrade-to"],  # may differ between the two sides
     "reports/index/rows.py": ["if upgrade_to"],  # names an upgrade among the faults of a run
-    "harness/campaigns/guarantees.py": ["if upgrade-to"],  # plans early, to refuse a short time limit
+    "harness/guarantees/command.py": ["if upgrade-to"],  # plans early, to refuse a short time limit
     "cluster/sim/cluster.py": ["deep"],  # the released name of its argument for quick elections
     "cluster/sim/bugs/scans.py": ["deep"],  # an option that a planted bug needs
     "cluster/sim/bugs/stalls.py": ["deep", "deep"],  # the same

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.api.stalls import Answer
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.features.settling.prober import Prober
 from quorumquake.harness.records.stalls.probes import Conditions
+from quorumquake.harness.stalls.prober import Prober
 from tests.checkers.progress.test_stalls import STATE, STORES, STUCK
 
 

@@ -14,9 +14,9 @@ from msgspec.structs import replace
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, run_checks
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.known import accept
-from quorumquake.harness.campaigns.compare import _read_run
 from quorumquake.harness.check.known_file import draft_entries, general_text, read_known
 from quorumquake.harness.check.stored_run import read_results, read_spec
+from quorumquake.harness.compare.command import _read_run
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly, contains

@@ -10,10 +10,6 @@ import pytest
 
 from quorumquake.checkers.leaks.checker import judge_leaks
 from quorumquake.cluster.api.facilities import Facilities
-from quorumquake.harness.campaigns.rounds.deep_run import summarise_run
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.summary import code_of_search, summarise_search
-from quorumquake.harness.campaigns.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.check import assumptions
 from quorumquake.harness.check.findings import reported_findings
 from quorumquake.harness.check.known_file import draft_entries, read_known
@@ -24,9 +20,13 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
+from quorumquake.harness.explore.rounds.deep_run import summarise_run
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.explore.rounds.tally import Recipe, RoundsTally
 from quorumquake.harness.feature import Settings
-from quorumquake.harness.features.leaks import LeakWatch
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.leaks.feature import LeakWatch
 from quorumquake.harness.records.leaks import NO_GAUGE, USAGE, Reading
 from quorumquake.harness.run import run as running
 from quorumquake.harness.run.plan import make_spec, plan_run

@@ -9,11 +9,11 @@ from quorumquake.cluster.api.facilities import Facilities, facilities_of
 from quorumquake.cluster.tikv.faults.raft_relay import RaftRelay
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import RealClock
-from quorumquake.harness.features import message_recording
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.message_file import ANY_SAFE_POINT, MessageBlock, read_message_blocks
 from quorumquake.harness.history.message_record import MessageRecord
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.rules import message_recording
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from tests.harness.features.alone import alone, during_run

@@ -18,8 +18,8 @@ from quorumquake.cluster.sim.snapshot import SimSnapshot
 from quorumquake.cluster.tikv.clients.client_go.store import GoStore
 from quorumquake.cluster.tikv.clients.driver.transactions import DriverSnapshot, DriverTxn
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.features.deep.padding import PaddedReads, PaddedStore, PaddedTxn, Padding
-from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds
+from quorumquake.harness.deep.padding import PaddedReads, PaddedStore, PaddedTxn, Padding
+from quorumquake.harness.deep.safe_point import BoundedStore, Bounds
 
 SIZES = st.sampled_from(["mixed", "1", "255", "256", "5000"]).map(Padding)
 

@@ -10,14 +10,14 @@ from quorumquake.cluster.api.stalls import Answer, Route
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.stalls import SimProbes
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import SETTLE
 from quorumquake.harness.core.virtual_time import VirtualLoop
-from quorumquake.harness.features.settling.feature import Settling
-from quorumquake.harness.features.settling.routing import Router
 from quorumquake.harness.records.stalls.probes import PROBES, ReplicaState, Sweep
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.shrink.simulated import simulate_and_judge
+from quorumquake.harness.stalls.feature import Settling
+from quorumquake.harness.stalls.routing import Router
 
 ROUTE = Route(1, b"", b"", (1, 1), "kv2", {"kv1": 1, "kv2": 2, "kv3": 3}, (("kv1", "kv2", "kv3"),))
 

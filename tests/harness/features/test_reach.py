@@ -11,9 +11,9 @@ from types import SimpleNamespace
 import pytest
 
 from quorumquake.cluster.api.facilities import Facilities
-from quorumquake.harness.campaigns.gate_limits import Requirement, unmet
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.features.reach import ReachWatch, _Elections, read_reach
+from quorumquake.harness.gate.limits import Requirement, unmet
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.reach import ROWS, Reach

@@ -10,13 +10,13 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.cluster.sim import percolator, wire
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.op import COLLECT, FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.deep.feature import Deep
+from quorumquake.harness.deep.safe_point import Bounds, SafePoint, collect
 from quorumquake.harness.feature import Features
-from quorumquake.harness.features.deep.feature import Deep
-from quorumquake.harness.features.deep.safe_point import Bounds, SafePoint, collect
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.workloads.set import Set
 from tests.harness.workers.badly_behaved import BadlyBehaved

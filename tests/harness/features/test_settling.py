@@ -13,11 +13,11 @@ from quorumquake.checkers.stalls import settling
 from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
 from quorumquake.harness.core.stored_keys import decode_key, encode_key
 from quorumquake.harness.core.virtual_time import VirtualLoop
-from quorumquake.harness.features.settling.locks import LockProbe
-from quorumquake.harness.features.settling.steps import wait_until_settled
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.records.stalls.settling import LockId, SettleResult, SurvivingLock, SweptLock
+from quorumquake.harness.stalls.locks import LockProbe
+from quorumquake.harness.stalls.steps import wait_until_settled
 
 PATIENCE_S = 90
 LOCK = LockId('"k"', "Put", 77, 0)

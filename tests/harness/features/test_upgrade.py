@@ -19,9 +19,9 @@ from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Features, Run, RunState
-from quorumquake.harness.features.upgrade.feature import Upgrade
-from quorumquake.harness.features.upgrade.steps import BETWEEN_NS, RollingUpgrade, UpgradeGenerator
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.upgrade.feature import Upgrade
+from quorumquake.harness.upgrade.steps import BETWEEN_NS, RollingUpgrade, UpgradeGenerator
 from quorumquake.nemesis.schedule import Schedule, draw_schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import Topology

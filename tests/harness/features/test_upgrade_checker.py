@@ -6,8 +6,8 @@ import pytest
 
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, Op
-from quorumquake.harness.features.upgrade.feature import FAILED, Upgraded
 from quorumquake.harness.history.history import History
+from quorumquake.harness.upgrade.feature import FAILED, Upgraded
 
 
 def judge(*steps):

@@ -12,7 +12,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.cluster.tikv.setup.layout import config_of
-from quorumquake.harness.campaigns.gate import read_gate
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.given_options import docker_options, read_file, run_fields
@@ -21,6 +20,7 @@ from quorumquake.harness.config.toml_file import parse_toml, read_toml
 from quorumquake.harness.core import input_limits as limits
 from quorumquake.harness.core.errors import UsageError, describe
 from quorumquake.harness.core.op import INVOKE, Op
+from quorumquake.harness.gate.command import read_gate
 from quorumquake.harness.history import nesting
 from quorumquake.harness.history.convert import convert
 from quorumquake.harness.history.history import History

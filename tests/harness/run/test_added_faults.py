@@ -8,8 +8,8 @@ import shlex
 import pytest
 
 from quorumquake.checkers.run.coverage import Coverage, Shown
-from quorumquake.harness.campaigns.gate import _runs, read_gate
-from quorumquake.harness.features.deep.feature import ADDED
+from quorumquake.harness.deep.feature import ADDED
+from quorumquake.harness.gate.command import _runs, read_gate
 from quorumquake.harness.run.plan import make_spec, plan_run, unused_modes
 
 DEEP = {"cluster": "docker", "client": "client-go", "deep": True, "seed": 1, "time_limit": "3m"}

@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from quorumquake.harness.campaigns.gate import _runs, read_gate
+from quorumquake.harness.gate.command import _runs, read_gate
 from quorumquake.harness.run import auto_rate
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec

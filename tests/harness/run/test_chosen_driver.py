@@ -6,20 +6,20 @@ from types import SimpleNamespace
 import pytest
 
 from quorumquake.cluster.tikv.clients import library
-from quorumquake.harness.campaigns.compare_conditions import other_options
-from quorumquake.harness.campaigns.gate import _runs, read_gate
-from quorumquake.harness.campaigns.rounds.deep_run import round_spec
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import write_tally
 from quorumquake.harness.check.stored_run import read_spec, write_spec
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.cli.commands import _spec_for_replay
 from quorumquake.harness.cli.run_checks import run_output
+from quorumquake.harness.compare.conditions import other_options
 from quorumquake.harness.config.command_options import output_of
 from quorumquake.harness.config.library_facts import LibraryFacts
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INVOKE, Op
+from quorumquake.harness.explore.rounds.deep_run import round_spec
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.tally import RoundsTally
+from quorumquake.harness.gate.command import _runs, read_gate
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder

@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.guarantees.promises import GUARANTEES
 from quorumquake.harness.run.clusters import why_unsupported
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.support import properties

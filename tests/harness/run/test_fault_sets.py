@@ -7,11 +7,11 @@ import pytest
 
 from quorumquake.checkers.run.fault_proofs import FaultProofs
 from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
-from quorumquake.harness.campaigns.gate import _runs, read_gate
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.gate.command import _runs, read_gate
 from quorumquake.harness.run.clusters import offer_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario

@@ -31,9 +31,9 @@ MAY_READ = (
     "harness/check/",
     "harness/recorded_check.py:AdvisoryCheck.amend",
     "harness/other_systems/sql",
-    "harness/features/deep/feature.py:Deep.amend",
-    "harness/campaigns/compare.py:_test_of",
-    "harness/campaigns/compare.py:_drawn_recoveries",
+    "harness/deep/feature.py:Deep.amend",
+    "harness/compare/command.py:_test_of",
+    "harness/compare/command.py:_drawn_recoveries",
     # A run is described to the user.
     "harness/cli/run_printing.py:announce_load",
     "harness/cli/run_printing.py:_announce_skipped_faults",

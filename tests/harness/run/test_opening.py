@@ -6,13 +6,13 @@ import shlex
 import pytest
 
 from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.features.settling.feature import Settling
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import features_of
+from quorumquake.harness.shrink.simulated import simulate_and_judge
+from quorumquake.harness.stalls.feature import Settling
 from quorumquake.nemesis.registry import FAULTS
 
 THREE = {"partition", "kill", "clock-skew"}

@@ -17,10 +17,11 @@ from quorumquake.cluster.api.facilities import notes_of
 from quorumquake.cluster.tikv.settings.machine_share import Machine, is_pool
 from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.cluster.tikv.topology.resize import resize
-from quorumquake.harness.campaigns import gate, past_bugs
 from quorumquake.harness.config.deployment import Deployment, Server
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.gate import command as gate
+from quorumquake.harness.past_bugs import command as past_bugs
 from quorumquake.harness.run.clusters import offer_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run, spec_of
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario

@@ -10,7 +10,7 @@ from quorumquake.cluster.tikv.settings.machine_share import Machine
 from quorumquake.cluster.tikv.setup.cluster import ClusterSetup
 from quorumquake.cluster.tikv.setup.store import RunNeeds
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.features.drill.slow_timers import notes_on_timers
+from quorumquake.harness.drill.slow_timers import notes_on_timers
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
 

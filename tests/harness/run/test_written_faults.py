@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Context
 from quorumquake.harness.core.op import INVOKE, NEMESIS, Op
@@ -16,6 +15,7 @@ from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 

@@ -13,13 +13,13 @@ from hypothesis import strategies as st
 from quorumquake.checkers.run.reads import find_reads, measure_reads, quantile
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.harness.campaigns.gate import run_gate
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.gate.command import run_gate
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run

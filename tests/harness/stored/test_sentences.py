@@ -5,10 +5,10 @@ import json
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.fuzz.tally import read_result
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.core.facts import Facts
 from quorumquake.harness.core.verdict import Anomaly, Verdict
+from quorumquake.harness.fuzz.tally import read_result
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.results import AcceptedAnomaly, Results
 from quorumquake.reports.fuzz.result import FuzzResult

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_PART
-from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import TALLY, read_tally
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.run.scenario import read_scenario
 from tests.support.beds import DASK

@@ -5,8 +5,8 @@ import json
 import msgspec
 import pytest
 
-from quorumquake.harness.campaigns.fuzz import triage
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.fuzz import triage
 from quorumquake.harness.history.run_folder import JOURNAL, open_entries
 from tests.support.docker.shell import SUBNET, cleaning, wait_until
 from tests.support.programs import program_of

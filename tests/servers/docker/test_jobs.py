@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_PART
-from quorumquake.harness.campaigns.rounds.tally import RoundsTally
 from quorumquake.harness.campaigns.tally import read_tally
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.explore.rounds.tally import RoundsTally
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.records.crowding import MACHINE, OFF

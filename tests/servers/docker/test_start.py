@@ -26,7 +26,7 @@ from quorumquake.cluster.tikv.pd import readiness
 from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.cluster.tikv.setup.layout import config_of
 from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
-from quorumquake.harness.cli.doctor import doctor, examine
+from quorumquake.harness.cli.doctor.command import doctor, examine
 from quorumquake.harness.config.docker_options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.nemesis.registry import NEMESES

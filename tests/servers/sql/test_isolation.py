@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.sql import claims
-from quorumquake.harness.campaigns import isolation
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.isolation import command as isolation
 
 DOCS = Path(__file__).parents[3] / "docs/reference/sql.md"
 

@@ -12,8 +12,8 @@ from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.predicate_table import TABLE, try_predicates
 from quorumquake.cluster.sql.predicates import ANOMALIES, permits
 from quorumquake.cluster.sql.store import Session
-from quorumquake.harness.campaigns import isolation
 from quorumquake.harness.config.option_types import ISOLATION_LEVELS
+from quorumquake.harness.isolation import command as isolation
 from quorumquake.reports.isolation.result import predicate_rows
 from tests.support.sql.fixtures import running
 from tests.support.sql.servers import Pgbouncer, query

@@ -15,7 +15,7 @@ from quorumquake.cluster.tikv import access_check
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.pd.api import PdApi
 from quorumquake.cluster.tikv.pd.readiness import split_at
-from quorumquake.harness.cli.doctor_cluster import try_cluster
+from quorumquake.harness.cli.doctor.cluster import try_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.stored_keys import encode_key
 from quorumquake.harness.history.history import History

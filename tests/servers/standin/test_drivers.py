@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.tikv.clients.client_rust.build import build_program
-from quorumquake.harness.campaigns.driver_contract.dialogue import ContractTest
-from quorumquake.harness.campaigns.driver_contract.raw_calls import RAW_CALLS
-from quorumquake.harness.campaigns.driver_contract.suite import ContractSuite
+from quorumquake.harness.test_driver.dialogue import ContractTest
+from quorumquake.harness.test_driver.raw_calls import RAW_CALLS
+from quorumquake.harness.test_driver.suite import ContractSuite
 from tests.support.beds import RUST
 from tests.support.forked import quorumquake
 from tests.support.needs import need_go, need_rust

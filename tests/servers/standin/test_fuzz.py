@@ -11,9 +11,9 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.tikv.clients.client_go.build import compile_program, find_go
-from quorumquake.harness.campaigns.fuzz import triage
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.fuzz import triage
 from quorumquake.harness.records.fuzz.steps import INITIAL, Trace
 from quorumquake.harness.system.go_program import GO_SOURCES
 from tests.support.forked import quorumquake

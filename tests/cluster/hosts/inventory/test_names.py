@@ -12,7 +12,7 @@ import pytest
 
 from quorumquake.cluster.tikv import access_check
 from quorumquake.cluster.tikv.status import meter
-from quorumquake.harness.cli.doctor_cluster import try_cluster
+from quorumquake.harness.cli.doctor.cluster import try_cluster
 from quorumquake.harness.config.options import ACCESS
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.run.plan import make_spec, plan_run

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.tikv.clients.client_go import build
-from quorumquake.harness.cli import doctor_clients
+from quorumquake.harness.cli.doctor import clients
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system import go_program
 from tests.support.needs import need_go
@@ -171,7 +171,7 @@ def test_a_build_goes_on_if_the_proxy_only_lacks_a_file(asked_modules, monkeypat
 
 @pytest.mark.long
 def test_doctor_misses_the_modules_without_asking_the_proxy(asked_modules):
-    (found,) = doctor_clients._client_go()
+    (found,) = clients._client_go()
     assert (found.state, asked_modules) == ("missing", set())
     assert "modules" in found.text
 

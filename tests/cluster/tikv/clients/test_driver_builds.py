@@ -12,7 +12,7 @@ import pytest
 from quorumquake.cluster.tikv.clients.checkout import GO_MODULE, read_checkout
 from quorumquake.cluster.tikv.clients.client_go import build as go_build
 from quorumquake.cluster.tikv.clients.client_rust import build
-from quorumquake.harness.cli import doctor_clients
+from quorumquake.harness.cli.doctor import clients
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.support.beds import RUST
 from tests.support.needs import need_go, need_rust
@@ -56,7 +56,7 @@ def test_the_pinned_driver_is_built_once_from_its_lock_file(only_tools, tmp_path
     assert "--locked" in program.read_text().split()
     (tmp_path / cargo).unlink()
     assert (build.build_program(said.append), len(said)) == (program, 1)
-    assert [each.state for each in doctor_clients._client_rust()] == ["ok"]
+    assert [each.state for each in clients._client_rust()] == ["ok"]
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_the_pinned_driver_is_built_once_from_its_lock_file(only_tools, tmp_path
 )
 def test_doctor_names_the_missing_tool(only_tools, version, tools, reason):
     only_tools(version, *tools)
-    [diagnosis] = doctor_clients._client_rust()
+    [diagnosis] = clients._client_rust()
     assert diagnosis.state == "missing"
     assert reason in diagnosis.text
     assert not build.is_available()

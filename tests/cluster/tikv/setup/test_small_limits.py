@@ -8,15 +8,15 @@ import pytest
 from quorumquake.cluster.tikv.settings.values import each_setting
 from quorumquake.cluster.tikv.setup.layout import layer_named
 from quorumquake.cluster.tikv.setup.store import StoreSetup
-from quorumquake.harness.campaigns.real_shrink.variants import options_in_docker, simpler_values
-from quorumquake.harness.campaigns.rounds.deep_run import round_spec
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.explore.rounds.deep_run import round_spec
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.tally import Recipe
 from quorumquake.harness.run.clusters import needs_of, without_engine
 from quorumquake.harness.run.plan import make_spec, spec_of
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
+from quorumquake.harness.shrink.real.variants import options_in_docker, simpler_values
 from quorumquake.nemesis.schedule import Schedule
 
 

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from quorumquake.harness.campaigns.fuzz.requests.ahead import DrawsAhead, Order
+from quorumquake.harness.fuzz.requests.ahead import DrawsAhead, Order
 
 pytestmark = pytest.mark.long
 FIRST, SECOND, THIRD = (Order(1, number, 2, frozenset(), ()) for number in range(3))

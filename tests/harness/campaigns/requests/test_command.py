@@ -12,15 +12,15 @@ import pytest
 
 from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import Abandoned
-from quorumquake.harness.campaigns.fuzz import command, crashes, request_session, trial, watched
-from quorumquake.harness.campaigns.fuzz.requests import ahead, lanes
-from quorumquake.harness.campaigns.rounds.one_round import run_round
-from quorumquake.harness.campaigns.rounds.order import RoundOrder
-from quorumquake.harness.campaigns.rounds.tally import Recipe
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.explore.rounds.one_round import run_round
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.tally import Recipe
+from quorumquake.harness.fuzz import command, crashes, request_session, trial, watched
+from quorumquake.harness.fuzz.requests import ahead, lanes
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.records.crowding import Sample
 from quorumquake.harness.records.fuzz.requests import UNANSWERED
@@ -201,7 +201,7 @@ def test_only_present_crowding_excuses_a_hang_and_none_a_crash(clusters, monkeyp
         add(Sample(time.time_ns() - ago_s * SECOND, 5, idle=0, foreign=0.5))
         return contextlib.nullcontext()
 
-    monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.session.watching_machine", watching)
+    monkeypatch.setattr("quorumquake.harness.fuzz.session.watching_machine", watching)
     result = search(monkeypatch, text, batches=1)
     assert (result.exit_code, "50%" in result.crowding) == (code, True)
     assert ("stuck-call on a crowded machine" in result.headline) == (code == ExitCode.UNKNOWN)

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from quorumquake.checkers.fuzz.requests.judge import broken_promise
 from quorumquake.checkers.shipped.programs import recognise_program
 from quorumquake.cluster.request_model.store import ModelStore
-from quorumquake.harness.campaigns.fuzz.program_file import read_program
-from quorumquake.harness.campaigns.fuzz.requests.calls import lacking_fields, left_out
-from quorumquake.harness.campaigns.fuzz.requests.play import answered_by, play
+from quorumquake.harness.fuzz.program_file import read_program
+from quorumquake.harness.fuzz.requests.calls import lacking_fields, left_out
+from quorumquake.harness.fuzz.requests.play import answered_by, play
 from quorumquake.harness.records.fuzz.steps import Program, Step
 from tests.support.request_bugs import FeedSkipsOverlappedRollback, OptimisticPrimaryIsNotProtected
 from tests.support.request_programs import outcomes_on, program_of, sent_by

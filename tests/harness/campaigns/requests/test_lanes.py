@@ -10,10 +10,10 @@ import pytest
 from quorumquake.cluster.request_model.store import ModelStore
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.fuzz.sender import Abandoned
-from quorumquake.harness.campaigns.fuzz.requests import lanes as request_lanes
-from quorumquake.harness.campaigns.fuzz.requests import turns as request_turns
-from quorumquake.harness.campaigns.fuzz.requests.lanes import RequestLanes
-from quorumquake.harness.campaigns.fuzz.requests.play import settings_of, store_settings
+from quorumquake.harness.fuzz.requests import lanes as request_lanes
+from quorumquake.harness.fuzz.requests import turns as request_turns
+from quorumquake.harness.fuzz.requests.lanes import RequestLanes
+from quorumquake.harness.fuzz.requests.play import settings_of, store_settings
 from quorumquake.harness.records.fuzz.requests import MILLISECOND_TS, after_pause
 from tests.support.request_programs import drawn, program_of, trace_on
 

@@ -10,18 +10,18 @@ import pytest
 from quorumquake.checkers.fuzz.programs import Violation
 from quorumquake.checkers.fuzz.requests.judge import violations_in
 from quorumquake.cluster.request_model.store import ModelStore
-from quorumquake.harness.campaigns.fuzz.policy import ShrinkPolicy
-from quorumquake.harness.campaigns.fuzz.program_file import read_program
-from quorumquake.harness.campaigns.fuzz.request_search import RequestSearch
-from quorumquake.harness.campaigns.fuzz.requests import ahead
-from quorumquake.harness.campaigns.fuzz.requests.calls import lacking_fields
-from quorumquake.harness.campaigns.fuzz.shrink import shrink
-from quorumquake.harness.campaigns.fuzz.tally import FuzzTally, write_finding
-from quorumquake.harness.campaigns.fuzz.triage import REPETITIONS
-from quorumquake.harness.campaigns.fuzz.trial import outcome_of_programs
 from quorumquake.harness.campaigns.tally import read_tally, write_tally
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.fuzz.policy import ShrinkPolicy
+from quorumquake.harness.fuzz.program_file import read_program
+from quorumquake.harness.fuzz.request_search import RequestSearch
+from quorumquake.harness.fuzz.requests import ahead
+from quorumquake.harness.fuzz.requests.calls import lacking_fields
+from quorumquake.harness.fuzz.shrink import shrink
+from quorumquake.harness.fuzz.tally import FuzzTally, write_finding
+from quorumquake.harness.fuzz.triage import REPETITIONS
+from quorumquake.harness.fuzz.trial import outcome_of_programs
 from quorumquake.reports.fuzz.result import FuzzResult
 from quorumquake.reports.fuzz.views import fuzz_facts
 from tests.support.request_bugs import (
@@ -179,7 +179,7 @@ def test_a_harmless_change_is_listed_once_and_fails_only_on_request(draw):
 
 @pytest.mark.long
 def test_a_frequent_change_hides_no_other_one_and_ends_few_later_programs(monkeypatch):
-    monkeypatch.setattr("quorumquake.harness.campaigns.fuzz.requests.draw._CANDIDATES", 2)  # saves time
+    monkeypatch.setattr("quorumquake.harness.fuzz.requests.draw._CANDIDATES", 2)  # saves time
 
     class RareAndFrequent(LongerHeartbeat):
         def prewrite(self, request):

@@ -8,12 +8,12 @@ import pytest
 from quorumquake.checkers.backups.checker import judge
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.tikv.clients.client_go.backups import BackupReply, OfRange
+from quorumquake.harness.backups.connection import BackupRecord, Connection
+from quorumquake.harness.backups.coordinator import Coordinator
+from quorumquake.harness.backups.open_commits import OpenCommits
 from quorumquake.harness.core.record import Writer
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.virtual_time import VirtualLoop
-from quorumquake.harness.features.backups.connection import BackupRecord, Connection
-from quorumquake.harness.features.backups.coordinator import Coordinator
-from quorumquake.harness.features.backups.open_commits import OpenCommits
 from quorumquake.harness.records import backups
 from quorumquake.harness.records.feed import Attempt, Complete, Outcome
 

@@ -3,17 +3,17 @@
 import pytest
 
 from quorumquake.cluster.sim.client_feed import SimChangeFeed
-from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.features.change_feed import follower
-from quorumquake.harness.features.change_feed.connection import now_s
+from quorumquake.harness.feed import follower
+from quorumquake.harness.feed.connection import now_s
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.feed import FEED
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import check_of
+from quorumquake.harness.shrink.simulated import simulate_and_judge
 from tests.support.forked import quorumquake
 
 NAME = "change-feed"

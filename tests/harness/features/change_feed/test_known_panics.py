@@ -3,7 +3,7 @@
 import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.harness.features.change_feed.feature import FeedWatch
+from quorumquake.harness.feed.feature import FeedWatch
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import features_of

@@ -7,9 +7,9 @@ from quorumquake.cluster.api.feed import FeedLock, FeedMessage, FeedRow
 from quorumquake.cluster.api.layer import Layer
 from quorumquake.harness.commit_record.record import FeedRecord
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.features.change_feed.connection import PAGE, FeedConnection
-from quorumquake.harness.features.change_feed.service_safe_point import ServiceSafePoint
-from quorumquake.harness.features.change_feed.subscriber import GUEST_PATIENCE_S, Subscriber
+from quorumquake.harness.feed.connection import PAGE, FeedConnection
+from quorumquake.harness.feed.service_safe_point import ServiceSafePoint
+from quorumquake.harness.feed.subscriber import GUEST_PATIENCE_S, Subscriber
 from quorumquake.harness.records.feed import END, Opened, Read, Received, SafePoint, Stuck, Tick
 from tests.harness.features.change_feed.bed import PREFIX, on_cluster, write
 

@@ -9,7 +9,7 @@ from quorumquake.cluster.tikv_in_docker import abilities
 from quorumquake.cluster.tikv_in_docker import cluster as tikv_in_docker
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.features.drill.failures import TABLE, duration_ns
+from quorumquake.harness.drill.failures import TABLE, duration_ns
 from quorumquake.harness.records.drill.disasters import DISASTERS
 from quorumquake.harness.records.drill.table import FAILURES
 from quorumquake.harness.records.stalls.bound import Timers

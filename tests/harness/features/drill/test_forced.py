@@ -8,8 +8,8 @@ import pytest
 
 from quorumquake.cluster.tikv.access import PLAIN, PRELOAD_START
 from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
-from quorumquake.harness.features.drill.disaster import forced
-from quorumquake.harness.features.drill.disaster.runbook import Runbook
+from quorumquake.harness.drill.disaster import forced
+from quorumquake.harness.drill.disaster.runbook import Runbook
 
 
 def test_the_drill_waits_until_pd_has_given_a_recovery_up(monkeypatch):

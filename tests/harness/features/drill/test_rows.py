@@ -19,8 +19,8 @@ from quorumquake.harness.config.cluster_choice import ClusterChoice
 from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.features.drill import recovery
-from quorumquake.harness.features.drill.service import Payment, ServiceLevel
+from quorumquake.harness.drill import recovery
+from quorumquake.harness.drill.service import Payment, ServiceLevel
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.drill.entries import DRILL, Baseline, Ended, Event, Regions, Skipped, Started

@@ -10,8 +10,8 @@ import pytest
 
 from quorumquake.harness.check import background
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.epochs import feature as live
 from quorumquake.harness.features import resources
-from quorumquake.harness.features.epochs import feature as live
 from quorumquake.harness.history.epoch_folder import EpochFolder, all_entries, epochs_of, sha256_of
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.stored import judge_run

@@ -13,7 +13,7 @@ from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config import epoch_sizes
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import each as from_function
-from quorumquake.harness.features.epochs.feature import Epochs
+from quorumquake.harness.epochs.feature import Epochs
 from quorumquake.harness.history.epoch_folder import epochs_of
 from quorumquake.harness.history.faults import faults_of, in_force
 from quorumquake.harness.history.history import History

@@ -1,0 +1,120 @@
+"""Opens the folder of a search for ``report``, ``known`` and ``bug-report``, and that of a drill for the index."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from quorumquake.harness.campaigns.tally import (
+    FUZZ_RESULT,
+    PROGRAMS,
+    RUNS_IN_MEMORY,
+    TALLY,
+    kind_of_search,
+    read_tally,
+    search_folder_at,
+)
+from quorumquake.harness.check.known_file import draft_entries, general_text
+from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.finding import CRASHES, FAILED, UNKNOWN
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.drill.folder import read_drill
+from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.explore.rounds.tally import RoundsTally
+from quorumquake.harness.explore.simulated.tally import SimulatedTally
+from quorumquake.harness.fuzz.tally import read_result
+from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
+from quorumquake.reports.campaigns.listed import ListedFinding, new_first
+from quorumquake.reports.drill.result import DRILL_RESULT
+from quorumquake.reports.explore.page import SearchOverview
+from quorumquake.reports.explore.rounds_views import rounds_overview
+from quorumquake.reports.explore.simulated_views import search_overview
+from quorumquake.reports.fuzz.crash import as_in_a_run
+from quorumquake.reports.fuzz.views import render_fuzz
+from quorumquake.reports.index.campaigns import drill_row, fuzz_row
+from quorumquake.reports.index.page import folders_with
+from quorumquake.reports.index.rows import IndexRow
+from quorumquake.reports.words.known import draft_entry
+
+
+def is_of_fuzz(folder: Path) -> bool:
+    """Return whether this is a folder of ``fuzz``, and not one of ``explore``."""
+    return (folder / FUZZ_RESULT).exists() or kind_of_search(folder) == PROGRAMS
+
+
+def _overview(folder: Path) -> SearchOverview:
+    if kind_of_search(folder) == RUNS_IN_MEMORY:
+        simulated = read_tally(folder, SimulatedTally)
+        simulated.locate(folder)
+        simulated.note_missed()
+        return search_overview(simulated.summary, simulated.code)
+    tally = read_tally(folder, RoundsTally)
+    return rounds_overview(summarise_search(folder, tally, code_of_search(tally)))
+
+
+def write_search_report(folder: Path) -> Path:
+    """Write the page of a search, and the index of the runs in its folder. Return the path of the page."""
+    if not is_of_fuzz(folder):
+        return _overview(folder).write_page(folder)
+    write_whole(folder / REPORT, render_fuzz(read_result(folder)).encode())
+    return folder / REPORT
+
+
+def campaign_rows(base: Path) -> dict[Path, IndexRow]:
+    """Return a row of the index for each drill, and each search with a tally, below ``base``, by its folder."""
+    searches = {folder: _search_row(folder) for folder in folders_with(base, TALLY) if search_folder_at(folder)}
+    return searches | {folder: _drill_row(folder) for folder in folders_with(base, DRILL_RESULT)}
+
+
+def _drill_row(folder: Path) -> IndexRow:
+    try:
+        return drill_row(read_drill(folder))
+    except UsageError as error:
+        return IndexRow("drill", sentence=f"{error}.")
+
+
+def _search_row(folder: Path) -> IndexRow:
+    try:
+        return fuzz_row(read_result(folder)) if is_of_fuzz(folder) else _overview(folder).index_row()
+    except UsageError as error:
+        return IndexRow("search", sentence=f"{error}.")
+
+
+def open_anomalies(folder: Path, target: Path) -> list[ListedFinding]:
+    """Return the anomalies that a search has found and not accepted, new ones first. Raises UsageError.
+
+    If ``target`` lies in the folder of one finding of ``fuzz``, return only that one, even if it is accepted.
+    """
+    findings = read_result(folder).listed() if is_of_fuzz(folder) else _overview(folder).findings
+    place = (target if target.is_dir() else target.parent).resolve()
+    if place != folder.resolve():
+        return [each for each in findings if Path(each.folder).resolve() == place]
+    return [
+        each
+        for each in new_first(findings)
+        if not each.is_accepted and each.status != FAILED and (each.status != UNKNOWN or _has_anomaly(each))
+    ]
+
+
+def _has_anomaly(listed: ListedFinding) -> bool:
+    """Return whether an unknown run has an anomaly, such as a mistake of a client library."""
+    return bool(listed.folder and read_results(RunFolder(Path(listed.folder))).anomalies())
+
+
+def drafted_entries(findings: list[ListedFinding]) -> str:
+    """Return the entries for ``--known`` that accept these findings, each entry once."""
+    entries = (entry.strip() for each in findings for entry in _drafted(each).split("\n\n"))
+    return "\n\n".join(dict.fromkeys(filter(None, entries)))
+
+
+def _drafted(listed: ListedFinding) -> str:
+    """Draft from the results of a run if they exist, because a run fails for all its anomalies."""
+    finding = listed.finding
+    if listed.folder and (entries := draft_entries(read_results(RunFolder(Path(listed.folder))))):
+        return entries
+    if finding.name in CRASHES:
+        return draft_entry(finding.name, general_text(Anomaly(finding.name, [], as_in_a_run(finding.summary))))
+    if finding.program:
+        return draft_entry(finding.name, finding.signature)
+    is_anomaly = listed.code == ExitCode.ANOMALY or finding.only_reported
+    return draft_entry(finding.name, general_text(Anomaly(finding.name, [], finding.summary))) if is_anomaly else ""

@@ -1,0 +1,1 @@
+"""``quorumquake compare``: what differs between the runs of two releases."""

@@ -1,0 +1,122 @@
+"""Sees when the replicas of repaired servers have caught up, by their positions in the Raft logs.
+
+PD's lists are no substitute: they lag by a heartbeat, and have a replica that is behind only if it needs a snapshot.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from quorumquake.cluster.api.drill import PD_GROUP, Lookout, SeenRegion
+from quorumquake.harness.core.time import Clock
+from quorumquake.harness.drill.watch import Watch
+from quorumquake.harness.records.stalls.probes import ReplicaState
+
+_UNAPPLIED: Final = 8  # entries; a follower learns of a commit only with the leader's next message
+
+Replica = tuple[int, str]  # a region or ``PD_GROUP``, and a node
+
+
+def replicas_on(nodes: Collection[str], members: Collection[str], watch: Watch) -> list[Replica]:
+    """Return the replicas of accounts that these nodes have now. ``members`` are those of PD."""
+    of_stores = [(region.id, store) for region in watch.regions for store in region.voters if store in nodes]
+    return [*((PD_GROUP, node) for node in nodes if node in members), *of_stores]
+
+
+async def find_silent(replicas: Sequence[Replica], lookout: Lookout) -> dict[str, str]:
+    """Return the nodes that reveal the state of none of these replicas, each with the reason."""
+    silent: dict[str, str] = {}
+    for node in dict.fromkeys(node for _, node in replicas):
+        groups = [group for group, holder in replicas if holder == node]
+        answers = await asyncio.gather(*(lookout.replica(group, node) for group in groups[:3]))
+        if all(isinstance(each, str) for each in answers):
+            silent[node] = str(answers[0])
+    return silent
+
+
+async def lacking_entries(nodes: Collection[str], watch: Watch, lookout: Lookout) -> dict[int, int]:
+    """Return by region how many committed entries no voter among these nodes has. Leave out what is not known."""
+
+    async def count(region: SeenRegion) -> int | None:
+        asked = [region.leader, *(store for store in region.voters if store in nodes)]
+        leader, *own = await asyncio.gather(*(lookout.replica(region.id, store) for store in asked))
+        lasts = [each.last for each in own if isinstance(each, ReplicaState)]
+        if isinstance(leader, str) or leader.role != "leader" or not lasts or len(lasts) < len(own):
+            return None
+        return max(leader.committed - max(lasts), 0)
+
+    regions = watch.regions
+    found = await asyncio.gather(*map(count, regions))
+    return {region.id: entries for region, entries in zip(regions, found, strict=True) if entries is not None}
+
+
+class CatchUp:
+    """Follows the replicas on some nodes, from their repair on.
+
+    Attributes:
+        whole: two times, between which the last replica caught up; None until then.
+        why_not: what the last look has missed, as a phrase.
+    """
+
+    def __init__(
+        self,
+        nodes: Collection[str],
+        members: Collection[str],
+        watch: Watch,
+        lookout: Lookout,
+        clock: Clock,
+        *,
+        since: int,
+    ) -> None:
+        self._nodes = nodes
+        self._members = members
+        self._watch = watch
+        self._lookout = lookout
+        self._clock = clock
+        self._behind_at = since
+        self._done: set[Replica] = set()
+        self.whole: tuple[int, int] | None = None
+        self.why_not = ""
+
+    async def look(self) -> None:
+        """Compare each replica that has not caught up yet with its leader."""
+        if self.whole is not None:
+            return
+        left = [each for each in replicas_on(self._nodes, self._members, self._watch) if each not in self._done]
+        groups = {group: [node for own, node in left if own == group] for group, _ in left}
+        reasons = await asyncio.gather(*(self._compare(group, nodes) for group, nodes in groups.items()))
+        self.why_not = next(filter(None, reasons), "")
+        if not self.why_not:
+            self.whole = (self._behind_at, self._clock.now())
+
+    async def _compare(self, group: int, nodes: Sequence[str]) -> str:
+        """Return why a replica of one group on these nodes has not caught up; empty if all have."""
+        title = "PD" if group == PD_GROUP else f"region {group}"
+        leader = await self._leader_of(group)
+        if leader is None:
+            return f"no leader of {title} reveals its state"
+        why_not = ""
+        for node in nodes:
+            asked = self._clock.now()
+            own = await self._lookout.replica(group, node)
+            if isinstance(own, str):  # that does not prove that it is behind
+                why_not = f"{node} says nothing of {title}: {own}"
+            elif own.term >= leader.term and min(own.last, own.applied + _UNAPPLIED) >= leader.committed:
+                self._done.add((group, node))
+            else:
+                self._behind_at = max(self._behind_at, asked)
+                why_not = f"{node} is still behind the leader of {title}"
+        return why_not
+
+    async def _leader_of(self, group: int) -> ReplicaState | None:
+        if group == PD_GROUP:  # its etcd may have another leader
+            candidates = sorted(self._members, key=lambda member: member != self._watch.pd_leader)
+        else:
+            candidates = [region.leader for region in self._watch.regions if region.id == group and region.leader]
+        for node in candidates:
+            state = await self._lookout.replica(group, node)
+            if isinstance(state, ReplicaState) and state.role == "leader":
+                return state
+        return None

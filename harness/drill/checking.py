@@ -1,0 +1,41 @@
+"""``check`` for the folder of a drill, and for one of its runs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+from quorumquake.harness.campaigns.output_files import try_writing
+from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
+from quorumquake.harness.drill.folder import read_drill, runs_in, write_drill
+from quorumquake.harness.stored.drill import DRILL_FILE
+from quorumquake.reports.drill.result import DRILL_RESULT, DrillResult
+from quorumquake.reports.drill.screen import drill_screen
+from quorumquake.reports.terminal.console import as_json, say, show
+
+
+def check_drill(folder: Path, check_runs: Callable[[list[str]], ExitCode], *, as_text: bool) -> ExitCode:
+    """Check all runs of a drill, and print its table. Raises UsageError if its folder is damaged."""
+    runs = [str(run.path) for run in runs_in(folder).values()]
+    if not runs:
+        raise UsageError(f"the drill {folder} has no run to check")
+    of_runs = check_runs(runs)
+    result = read_drill(folder)
+    code = worst_code([of_runs, result.code])
+    if code == result.code:
+        show(f"\n{drill_screen(result)}" if as_text else as_json(result))
+    else:
+        say("the drill keeps its table, because these verdicts of its runs were not stored")
+    return code
+
+
+def update_drill(folder: Path) -> None:
+    """Write the result and the page of a drill again, if a check has changed one of its runs."""
+    try:
+        result = read_drill(folder)
+    except UsageError as error:
+        say(f"warning: the drill of this run was not updated: {error}")
+        return
+    stored = DRILL_FILE.read_if_sound(folder / DRILL_RESULT, DrillResult)
+    if stored is None or (stored.code, stored.headline, stored.rows) != (result.code, result.headline, result.rows):
+        try_writing(lambda: write_drill(result), result.code)

@@ -1,0 +1,253 @@
+"""The course of a disaster: its prelude, the blow, and the recovery."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from functools import partial
+from typing import Any, Final, NoReturn, cast
+
+from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api.drill import Lookout
+from quorumquake.cluster.tikv.pd.recovery import RecoveryApi
+from quorumquake.cluster.tikv.pd.two_sites import members_among, stores_among
+from quorumquake.cluster.tikv.settings.timers import positive_number
+from quorumquake.cluster.tikv.settings.values import duration_ms
+from quorumquake.cluster.tikv_in_docker.cluster import DockerCluster
+from quorumquake.cluster.tikv_in_docker.disasters import RuinedCluster
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.time import Clock
+from quorumquake.harness.drill.catch_up import lacking_entries
+from quorumquake.harness.drill.disaster.forced import ForcedRecovery, Process, go_process
+from quorumquake.harness.drill.disaster.link import Blows, Link
+from quorumquake.harness.drill.disaster.options import FLUSH, HEARTBEAT, LINK_DOWN_S, prelude_of
+from quorumquake.harness.drill.disaster.prelude import STATE_S, Prelude
+from quorumquake.harness.drill.disaster.restore import Backups
+from quorumquake.harness.drill.disaster.runbook import Abandoned, Runbook
+from quorumquake.harness.drill.disaster.states import StateWatch
+from quorumquake.harness.drill.recovery import Recovery
+from quorumquake.harness.drill.watch import Watch
+from quorumquake.harness.feature import Run
+from quorumquake.harness.records.drill.disaster_entries import Recovered, Struck
+from quorumquake.harness.records.drill.disasters import DISASTER, DISASTERS, SYNC
+from quorumquake.harness.records.drill.entries import Ended, Entry, Started
+from quorumquake.harness.system.aio import until
+from quorumquake.nemesis.effects.base import merge_evidence
+from quorumquake.nemesis.situation import NotApplicable
+from quorumquake.workloads.payments import Payments
+
+_LOOK_S: Final = 1.0  # for an answer of PD about its state
+_AFTER_ASYNC_S: Final = 15.0  # of service without the second site
+_HEARTBEATS: Final = 3  # of the stores, until all have heard of async
+
+
+class Course:
+    """One disaster. Use it as a context during the run; ``carry_out`` follows the baseline.
+
+    Attributes:
+        blows: its operations of the nemesis.
+        holds_load: whether no payment may begin now.
+    """
+
+    def __init__(self, run: Run, name: str, blows: Blows) -> None:
+        self._run = run
+        self._spec = run.features.spec
+        self._name = name
+        self._disaster = DISASTERS[name]
+        self._cluster = cast("DockerCluster", run.cluster)
+        self._workload = cast("Payments", run.workload)
+        self._ruins = RuinedCluster(self._cluster)
+        self._sites = self._cluster.layout.options.sites
+        self._near, self._far = self._sides()
+        self._stack = contextlib.AsyncExitStack()
+        self._tasks: list[asyncio.Task[NoReturn]] = []
+        self.blows = blows
+        self.holds_load = False
+        if self._disaster.is_final:
+            self._workload.expect_disaster()
+
+    def _sides(self) -> tuple[Sequence[str], Sequence[str]]:
+        """Return the nodes on both sides of the link. Without sites, these are a majority of stores, and the rest."""
+        if self._sites:
+            return self._sites.first, self._sites.second
+        stores = stores_among(list(self._cluster.hosts))
+        return stores[: len(stores) // 2 + 1], stores[len(stores) // 2 + 1 :]
+
+    @contextlib.asynccontextmanager
+    async def prepared(self, keys: Sequence[bytes], record: Callable[[Entry], None]) -> AsyncIterator[None]:
+        """Start what must run before the disaster. ``keys`` are those of the accounts. Raises EnvironmentFailure."""
+        self._keys = keys
+        self._record = record
+        cluster = self._cluster
+        members = [cluster.servers[node].host_port for node in members_among(self._near)] or cluster.pd_addresses
+        async with self._stack as stack:
+            self._api = RecoveryApi(members, _LOOK_S, cluster.api.access)
+            stack.push_async_callback(self._api.close)
+            self._backups = Backups(self._run) if self._disaster.hits == "all" else None
+            opened = self._backups.open_process() if self._backups else go_process(self._run)
+            self._process: Process = await stack.enter_async_context(opened)
+            stack.push_async_callback(self._stop_following)
+            if self._backups:
+                await self._backups.begin(self._process)
+            yield
+
+    def follow(self, clock: Clock) -> None:
+        """Begin to follow PD's state and the log backup, at time 0 of the history."""
+        self._clock = clock
+        self._states = StateWatch(self._api, clock, self._record) if self._sites else None
+        loops: list[Coroutine[Any, Any, NoReturn]] = [self._states.follow()] if self._states else []
+        loops += [self._backups.follow(self._process)] if self._backups else []
+        self._tasks = [asyncio.create_task(loop) for loop in loops]
+
+    async def _stop_following(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        for ended in await asyncio.gather(*self._tasks, return_exceptions=True):
+            if isinstance(ended, Exception):
+                raise ended
+
+    async def carry_out(self, title: str, lookout: Lookout, watch: Watch, recovery: Recovery) -> None:
+        """Record the row. Raise NotApplicable if it cannot begin."""
+        cluster = self._cluster
+        stores = stores_among(list(cluster.hosts))
+        self._link = Link(
+            cluster.faults, self.blows, self._clock, self._record, near=self._near, far=self._far, stores=stores
+        )
+        try:
+            moment = await self._lead_up()
+        except NotApplicable:
+            await self._link.set("up")
+            raise
+        self._run.watcher.say(title)
+        if self._disaster.is_final:
+            gaps = await lacking_entries(self._far, watch, lookout) if self._sites else {}
+            ended = await self._lose_for_good(moment, gaps, recovery)
+        else:
+            ended = await self._lose_second_site(moment, recovery)
+        self._record(ended)
+
+    def _seconds(self, setting: str, default: str) -> float:
+        return max(duration_ms(each, setting, default) for each in self._cluster.setup.settings_of_stores()) / 1000
+
+    async def _lead_up(self) -> list[str]:
+        """Carry out all that comes before the disaster, and describe it."""
+        if self._states:  # PD changes no state in its first minute, and then writes this file
+            stored = partial(self._ruins.stored_state, members_among(self._far)[0])
+            if await until(stored, lambda state: state == SYNC, STATE_S, _LOOK_S) != SYNC:
+                raise NotApplicable(f"the second site did not hear of the state {SYNC} within {STATE_S:g} s")
+        draw = Streams(self._spec.seed)("prelude")
+        prelude = Prelude(self._cluster, self._link, self._states, keys=self._keys, draw=draw, hold_load=self._hold)
+        moment = []
+        for step in prelude_of(self._spec, self._disaster):
+            if did := await prelude.carry_out(step):
+                self._run.watcher.say(f"prelude: {did}")
+                moment.append(did)
+        if self._backups:
+            await self._link.set("up")
+            moment.append(await self._backups.await_late_moment(self._seconds(FLUSH, "3m")))
+        elif self._disaster.is_final:
+            seconds = self._spec.link_down_s or LINK_DOWN_S
+            await self._link.set("cut")
+            await asyncio.sleep(seconds)
+            moment.append(f"The link to {listed(self._far)} was down for the last {seconds:g} s.")
+        else:
+            await self._link.set("up")
+        return moment
+
+    def _hold(self, is_held: bool) -> None:
+        self.holds_load = is_held
+
+    # The second site returns.
+
+    async def _lose_second_site(self, moment: list[str], recovery: Recovery) -> Ended:
+        assert self._sites is not None
+        assert self._states is not None
+        blows, far, clock = self.blows, self._far, self._clock
+        faults = self._link.faults + self._disaster.kills
+        self._record(Started(clock.now(), self._name, list(range(blows.next_id, blows.next_id + faults))))
+        self._record(Struck(clock.now(), moment))
+        usual_s = duration_ms(self._sites.settings, "wait-store-timeout", "1m") / 1000 + _AFTER_ASYNC_S
+        try:
+            await self._link.set("cut")
+            dead = await blows.start(DISASTER, far, partial(self._ruins.kill, far)) if self._disaster.kills else None
+            await asyncio.sleep(self._spec.failure_time_s or usual_s + _HEARTBEATS * self._seconds(HEARTBEAT, "10s"))
+            await self._states.look(is_last=True)
+            began = clock.now()
+            await self._link.set("up")
+            if dead is not None:
+                await blows.stop(DISASTER, dead, far, partial(self._ruins.start, far))
+        except NotApplicable as reason:
+            return Ended(clock.now(), self._name, None, str(reason), str(reason))
+        ended = await recovery.after(self._name, far, (began, clock.now()), is_last=True)
+        is_back = await self._states.reaches(SYNC, STATE_S)
+        await self._states.look(is_last=True)
+        why_not = ended.why_unsettled or ("" if is_back else f"PD is in the state {self._states.state}")
+        return Ended(clock.now(), self._name, ended.whole, ended.why_not_whole, why_not)
+
+    # The others do not.
+
+    async def _lose_for_good(self, moment: list[str], gaps: dict[int, int], recovery: Recovery) -> Ended:
+        clock = self._clock
+        lost = list(self._cluster.hosts) if self._backups else self._near
+        self._record(Started(clock.now(), self._name, [self.blows.next_id]))
+        try:
+            fault = await self.blows.start(DISASTER, lost, partial(self._strike, lost, moment, gaps))
+            self._record(await self._recover(lost))
+            await self.blows.stop(DISASTER, fault, lost, self._reopen)
+            whole = lost if self._backups else ()
+            ended = await recovery.after(self._name, whole, (clock.now(), clock.now()), is_last=True)
+        except (Abandoned, NotApplicable) as reason:
+            ended = Ended(clock.now(), self._name, None, str(reason), str(reason))
+        else:
+            if not self._backups:
+                ended = Ended(ended.time, self._name, None, "the drill replaces no lost server", ended.why_unsettled)
+        with contextlib.suppress(EnvironmentFailure, NotApplicable):  # the removal of the cluster follows anyway
+            await self._ruins.remove_given_up()
+            await self._link.set("up")
+        return ended
+
+    async def _strike(self, lost: Sequence[str], moment: list[str], gaps: dict[int, int]) -> Evidence:
+        """Kill the clients first, so that PD's last answer is later than each acknowledgement."""
+        ruins, workers = self._ruins, self._run.workers
+        assert workers is not None
+        self.holds_load = True
+        self._workload.close_books()
+        if not self._backups:
+            ruins.give_up(lost)
+        await workers.restart(self._cluster.pd_addresses)
+        if self._states:
+            await self._states.look(is_last=True)
+        await self._stop_following()
+        settings = self._cluster.setup.settings_of_stores()
+        allowed = max(positive_number(each, "raftstore.raft-log-gc-threshold", 50) for each in settings)
+        self._record(Struck(self._clock.now(), moment, gaps, allowed))
+        found = [] if self._backups else [("network", await ruins.unplug(lost))]
+        found += [("servers", await ruins.kill(lost))] if self._disaster.kills else []
+        return merge_evidence(found)
+
+    async def _recover(self, lost: Sequence[str]) -> Recovered:
+        """Make the cluster serve again, and open the accounts for the time after. Raises Abandoned."""
+        runbook = Runbook(self._clock, self._record, self._run.watcher.say)
+        if self._backups:
+            await self._backups.restore(self._ruins, runbook, self._api)
+            outcome = Recovered(self._clock.now(), self._backups.checkpoint, "checkpoint")
+        else:
+            forced = ForcedRecovery(self._run, self._cluster, self._ruins, runbook, self._keys)
+            async with contextlib.aclosing(forced):
+                if self._sites and self._states:
+                    await forced.after_first_site(self._process, self._sites, self._states.state)
+                else:
+                    await forced.after_majority(self._process, lost, self._far)
+            outcome = forced.outcome(self._clock.now())
+        with runbook.step("Start the applications again"):
+            assert self._run.workers is not None
+            await self._run.workers.call("reopen")
+        return outcome
+
+    async def _reopen(self) -> Evidence:
+        self._workload.reopen_books()
+        self.holds_load = False
+        return Evidence(verified=True, measured={"recovered": True})

@@ -1,0 +1,214 @@
+"""``--drill``: plans the failures, lets the nemesis carry them out one by one, and has them measured."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Iterable, Mapping
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from msgspec.structs import replace
+
+from quorumquake.checkers.drill.checker import DrillChecker
+from quorumquake.checkers.drill.disaster.checker import DisasterChecker
+from quorumquake.cluster.api import Cluster
+from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.harness.config.given_options import cluster_in
+from quorumquake.harness.config.options import RunOptions, RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.generators import Modified, NextOp, any_of, later, observed, on_nemesis, unless
+from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section, Workload
+from quorumquake.harness.core.op import DUE, HEAL_ALL, INVOKE, OK, Op
+from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.drill.disaster import options as of_disasters
+from quorumquake.harness.drill.disaster.link import Blows
+from quorumquake.harness.drill.failures import chosen_failures, needs_disks, plan_drill
+from quorumquake.harness.drill.orders import Orders
+from quorumquake.harness.drill.rows import Rows
+from quorumquake.harness.drill.service import Payment, ServiceLevel
+from quorumquake.harness.drill.slow_timers import notes_on_timers
+from quorumquake.harness.drill.watch import Watch
+from quorumquake.harness.feature import CheckCase, NemesisOps, Phase, ServerNeeds, Settings
+from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.recorded_check import RecordedCheck
+from quorumquake.harness.records.drill.disasters import DISASTERS, disaster_among
+from quorumquake.harness.records.drill.entries import DRILL, Entry
+from quorumquake.harness.records.results import Results
+from quorumquake.nemesis.registry import ALL
+from quorumquake.nemesis.schedule import Schedule
+from quorumquake.nemesis.situation import Topology
+from quorumquake.reports.drill.reconciliation import write_reconciliation
+from quorumquake.reports.drill.section import drill_sections
+from quorumquake.workloads.payments import BALANCE, Payments
+
+if TYPE_CHECKING:
+    from quorumquake.harness.drill.disaster.course import Course
+
+_HELD_NS: Final = 50 * MILLISECOND  # between two looks whether the payments may go on
+
+
+class Drill(RecordedCheck):
+    """Replaces the faults of the main phase by the rows of a drill. That phase ends with the last row."""
+
+    record = DRILL
+
+    def __init__(self, spec: RunSpec, settings: Settings) -> None:
+        super().__init__(spec, settings)
+        settings.is_timed = bool(spec.drill)
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return bool(spec.drill) or spec.failure_time_s is not None or bool(of_disasters.given_options(spec))
+
+    @staticmethod
+    def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
+        if not given.get("drill") or workload != Payments.name:
+            return {}
+        if not cluster_in(given).owned and (ALL in given["drill"] or not given.get("payments")):
+            raise UsageError(
+                "on a cluster that quorumquake did not create, name each failure that you allow and the rate, "
+                "such as `quorumquake drill --only store-dies,pd-dies --payments 20`"
+            )
+        return {"nemesis": (), "time-limit": 60.0}  # a given limit is never extended; the plan replaces it
+
+    @staticmethod
+    def server_needs(options: RunOptions) -> ServerNeeds:
+        wants_disks = any(name == ALL or needs_disks(name) for name in options.drill or ())
+        return ServerNeeds(setups=(Setup.DISKS,)) if wants_disks else of_disasters.server_needs(options)
+
+    def refuse(self, workload: Workload) -> None:
+        spec = self.spec
+        if not spec.drill:
+            option = next(iter(of_disasters.given_options(spec)), "--failure-time")
+            raise UsageError(f"{option} is for a drill: use `quorumquake drill`")
+        self._names = chosen_failures(spec.drill, has_upgrade=len(spec.releases) > 1)
+        if not isinstance(workload, Payments):
+            raise UsageError(f"a drill needs the workload {Payments.name}, not {spec.workload}")
+        if spec.system_name != "tikv":
+            raise UsageError("a drill needs a cluster of TiKV, without a service above it")
+        if not spec.cluster_choice.owned and not spec.is_guest:
+            raise UsageError("a drill on a running cluster needs --hosts; `quorumquake hosts` drafts that file")
+        if spec.nemesis or spec.faults or spec.operations is not None:
+            raise UsageError("a drill has its own faults and load: omit --nemesis, and those of a scenario")
+        if self.settings.elections is not None:
+            raise UsageError("a drill keeps the servers' own settings: omit --deep")
+        of_disasters.refuse(spec, workload)
+
+    def notes(self) -> list[str]:
+        return of_disasters.notes(self.spec) if self._has_disaster else notes_on_timers(self.spec)
+
+    def meet_cluster(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+
+    def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
+        plan = plan_drill(self._names, self._cluster, topology, self.spec.failure_time_s)
+        return Schedule((), drill=replace(plan, preload=self.spec.preload))
+
+    # The run.
+
+    def join(self) -> bool:
+        run = self.run
+        assert run.schedule.drill is not None
+        self._plan = run.schedule.drill
+        self._workload = cast("Payments", run.workload)
+        self._orders = Orders()
+        self._service = ServiceLevel()
+        self._rows: asyncio.Task[None] | None = None
+        self._blows = Blows(self._orders)
+        self._disaster: Course | None = None
+        if (name := self._plan.rows[0].name) in DISASTERS:
+            from quorumquake.harness.drill.disaster import course  # noqa: PLC0415 (it loads Docker)
+
+            self._disaster = course.Course(run, name, self._blows)
+        return True
+
+    def nemesis_ops(self) -> NemesisOps:
+        return self._blows.nemesis_ops() if self._disaster else {}
+
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        open_lookout = facilities_of(self.run.cluster).lookout
+        assert open_lookout is not None
+        accounts = range(self._workload.options["accounts"])
+        self._keys = [key for account in accounts if (key := self._workload.stored_key(account, 0))]
+        self._lookout = open_lookout(self._keys)
+        try:
+            with self.run.writer(DRILL) as writer:
+                self._record = writer.add
+                async with (
+                    self._disaster.prepared(self._keys, writer.add) if self._disaster else contextlib.nullcontext()
+                ):
+                    yield
+        finally:
+            await self._lookout.close()
+
+    async def background_task(self, clock: Clock, origin_ns: int) -> None:
+        run = self.run
+        watch = Watch(self._lookout, len(self._keys), clock, self._record)
+        rows = Rows(
+            run,
+            clock,
+            self._lookout,
+            watch,
+            orders=self._orders,
+            service=self._service,
+            record=self._record,
+            disaster=self._disaster,
+        )
+        if self._disaster:
+            self._disaster.follow(clock)
+        deadline = {"client.deadline": f"{self._workload.options['deadline']}s"}
+        try:
+            async with asyncio.TaskGroup() as group:
+                self._rows = group.create_task(rows.carry_out(self._plan, self._workload.rate, deadline))
+                loops = [group.create_task(loop) for loop in watch.loops(is_real=not run.cluster.deterministic)]
+                await asyncio.wait([self._rows])
+                for loop in loops:
+                    loop.cancel()
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        if phase == "paced load":
+            self._load = observed(generator, self._note_payment)
+        if phase != "main":
+            return generator
+        load = Modified(self._load, self._next_payment) if self._disaster else self._load
+        return unless(any_of(load, on_nemesis(self._orders)), lambda: bool(self._rows and self._rows.done()))
+
+    def _next_payment(self, ctx: Context) -> NextOp:
+        is_held = self._disaster is not None and self._disaster.holds_load
+        return later(ctx, ctx.time + _HELD_NS) if is_held else self._load.next(ctx)
+
+    def _note_payment(self, op: Op) -> None:
+        if op.f == "transfer" and op.type != INVOKE:
+            self._service.note(Payment(op.time, op.value[DUE], self._workload.keys_used_by(op)[0], op.type == OK))
+
+    def observe(self, op: Op) -> None:
+        if op.f == HEAL_ALL and self._rows is not None:  # another feature has ended the main phase
+            self._rows.cancel()
+
+    # The check and the report.
+
+    def judges(self, case: CheckCase) -> list[Checker]:
+        workload = cast("Payments", case.workload)
+        checkers: list[Checker] = [DrillChecker(_entries(case), workload, BALANCE)]
+        return [*checkers, DisasterChecker(_entries(case), workload, BALANCE)] if self._has_disaster else checkers
+
+    @property
+    def _has_disaster(self) -> bool:
+        return disaster_among(self.spec.drill) is not None
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        if self._has_disaster and case.folder is not None and not case.in_progress:
+            results.warnings += write_reconciliation(case.folder, case.history)
+        return results
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        return drill_sections(results)
+
+
+def _entries(case: CheckCase) -> Iterable[Entry]:
+    return DRILL.read(case.folder, case.history.attachments)

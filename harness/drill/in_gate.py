@@ -1,0 +1,76 @@
+"""The table ``[drill]`` of a gate file: a drill for each version."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from quorumquake.harness.config.command_options import DRILL, LOAD_OF_DRILL
+from quorumquake.harness.config.given_options import read_options
+from quorumquake.harness.config.options import RUN, SERVERS
+from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.drill.limits import DrillLimit
+from quorumquake.harness.drill.plan import PlannedDrill, as_outcome
+from quorumquake.nemesis.registry import ALL
+from quorumquake.reports.campaigns.trial import RunOutcome
+
+_KEYS: Final = {name: DRILL[name] for name in ("only", "repeat")} | LOAD_OF_DRILL
+_UPGRADE: Final = "upgrade"
+
+
+def plan_drills(
+    table: Mapping[str, Any], clusters: Sequence[Mapping[str, str]], of_runs: Mapping[str, Any], seed: int
+) -> list[PlannedDrill]:
+    """Return the drills that a table asks for. Each records beside the runs of its version.
+
+    Args:
+        table: the content of ``[drill]``.
+        clusters: the options that choose each version of the gate. An upgrade has two, and gets only that failure.
+        of_runs: the options that all runs of the gate have. A drill takes those that the command has.
+        seed: the seed of the first repeat.
+
+    Raises:
+        UsageError: a key or a value is wrong.
+    """
+    try:
+        require_names("key", (name.replace("_", "-") for name in table), [*_KEYS, "limits"])
+        own = read_options({key: table[key] for key in table if key != "limits"}, _KEYS)
+        return _drills({**of_runs, **own, "seed": seed}, _read_limits(table.get("limits", [])), clusters)
+    except UsageError as error:
+        raise UsageError(f"[drill]: {error}") from None
+
+
+def _drills(
+    options: Mapping[str, Any], limits: Sequence[DrillLimit], clusters: Sequence[Mapping[str, str]]
+) -> list[PlannedDrill]:
+    failures = options.get("only", (ALL,))
+    is_wanted = not {ALL, _UPGRADE}.isdisjoint(failures)
+    has_own_drill = is_wanted and any(len(cluster) > 1 for cluster in clusters)
+    drills: list[PlannedDrill] = []
+    for cluster in clusters:
+        only, own_limits = failures, limits
+        if len(cluster) > 1:
+            only = (_UPGRADE,) if is_wanted else ()
+            own_limits = [each for each in limits if each.failure in ("", _UPGRADE)]
+        elif has_own_drill:
+            only = tuple(name for name in failures if name != _UPGRADE)
+            own_limits = [each for each in limits if each.failure != _UPGRADE]
+        if only or not failures:  # ``PlannedDrill`` refuses an empty list
+            release = "-to-".join(cluster.values())
+            own = {"only": only, "out": str(Path(options.get("out", RUN["out"].default)) / release)}
+            drills.append(PlannedDrill({**options, **read_options(cluster, RUN | SERVERS), **own}, own_limits, release))
+    if idle := [each.text for each in limits if all(each not in drill.limits for drill in drills)]:
+        raise UsageError(f"the limit {idle[0]!r} is for a failure that `only` leaves out")
+    return drills
+
+
+def _read_limits(texts: Any) -> list[DrillLimit]:
+    if not isinstance(texts, list) or not all(isinstance(text, str) for text in texts):
+        raise UsageError('limits must be a list such as ["down < 30s", "lost <= 0"]')
+    return [DrillLimit.read(text) for text in texts]
+
+
+def conclude_drills(drills: Sequence[PlannedDrill], outcomes: Mapping[str, RunOutcome]) -> dict[str, RunOutcome]:
+    """Judge each drill by its runs among the outcomes of a gate. Return an entry with each table, by its name."""
+    return {drill.name: as_outcome(drill.conclude(outcomes)) for drill in drills}

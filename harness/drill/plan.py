@@ -1,0 +1,113 @@
+"""A drill with its repeats and its limits, from its options to its files. The command and a gate both use it."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import secrets
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from quorumquake.harness.campaigns.output_files import try_writing
+from quorumquake.harness.config.command_options import OF_DRILLS_RUNS
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
+from quorumquake.harness.drill.folder import runs_in, write_drill
+from quorumquake.harness.drill.limits import DrillLimit
+from quorumquake.harness.drill.parts import parts_of
+from quorumquake.harness.drill.result import planned_result, repeat_of, settings_in_files, with_runs
+from quorumquake.harness.history.run_folder import REPORT, RunFolder, make_latest_beside
+from quorumquake.harness.records.drill.disasters import ALL_DISASTERS
+from quorumquake.harness.records.drill.table import FAILURES
+from quorumquake.harness.run.plan import spec_of
+from quorumquake.nemesis.registry import ALL
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.drill.result import DRILL_RESULT, WORKLOAD, DrillResult
+
+
+class PlannedDrill:
+    """The runs of one drill. Nothing is written before ``open_folder``.
+
+    Args:
+        options: those of the command, by name.
+        limits: what each repeat must keep.
+        release: what it tests, if a gate has several drills.
+
+    Attributes:
+        name: its name among the outcomes of a gate.
+        specs: the runs of all repeats, by their names.
+        parts: the runs of the first repeat. Each disaster has one of its own.
+        repeats: their number.
+
+    Raises:
+        UsageError: a name or a value is wrong.
+    """
+
+    def __init__(self, options: Mapping[str, Any], limits: Sequence[DrillLimit], release: str = "") -> None:
+        failures = options.get("only", (ALL,))
+        if not failures:
+            raise UsageError("a drill needs at least one failure; leave out `only` for the default list")
+        require_names("failure", failures, [*FAILURES, ALL, ALL_DISASTERS])
+        of_runs = {name: value for name, value in options.items() if name in OF_DRILLS_RUNS}
+        seed = of_runs.setdefault("seed", secrets.randbits(32))
+        self.name = ", ".join(filter(None, ("drill", release)))
+        self.limits = limits
+        self.repeats: int = options.get("repeat", 1)
+        parts = parts_of(failures, of_runs)
+        self.specs = {
+            ", ".join((self.name, *(part["drill"] if parts[1:] else ()), f"seed {each}")): spec_of(
+                WORKLOAD, part | {"seed": each}, {}
+            )
+            for each in range(seed, seed + self.repeats)
+            for part in parts
+        }
+        self.parts = list(self.specs.values())[: len(parts)]
+        self.first = self.parts[0]
+        self._of_files = settings_in_files(self.first)
+        self._folder = Path()
+
+    def open_folder(self) -> Path:
+        """Create the folder of the drill with its plan, point ``latest`` to it, and let the runs record into it."""
+        self._folder = RunFolder.create(Path(self.first.out), "drill", f"seed{self.first.seed}").path
+        make_latest_beside(self._folder)
+        self.specs = {name: dataclasses.replace(spec, out=str(self._folder)) for name, spec in self.specs.items()}
+        RunFolder.write_json(self._folder / DRILL_RESULT, self._result({}, has_ended=False))
+        return self._folder
+
+    def save(self, outcomes: Mapping[str, RunOutcome]) -> None:
+        """Write ``drill.json`` for the runs that have ended so far. If that fails, ``conclude`` reports it."""
+        with contextlib.suppress(EnvironmentFailure):
+            RunFolder.write_json(self._folder / DRILL_RESULT, self._result(outcomes, has_ended=False))
+
+    def conclude(self, outcomes: Mapping[str, RunOutcome], *, has_ended: bool = True) -> DrillResult:
+        """Judge the repeats that are among these outcomes, and write ``drill.json`` and the page."""
+        result = self._result(outcomes, has_ended=has_ended)
+        return replace(result, code=try_writing(lambda: write_drill(result), result.code))
+
+    def _result(self, outcomes: Mapping[str, RunOutcome], *, has_ended: bool) -> DrillResult:
+        plan = planned_result(self.parts, self._folder / REPORT, self._of_files, self.repeats)
+        folders = runs_in(self._folder)
+        runs = []
+        for name, spec in self.specs.items():
+            if outcome := outcomes.get(name):
+                if not outcome.folder and (run := folders.get((spec.seed, tuple(spec.drill or ())))):
+                    outcome = replace(outcome, folder=str(run.path))  # its process was killed before it answered
+                runs.append(repeat_of(spec.seed, outcome, self._folder))
+        return with_runs(replace(plan, has_ended=has_ended), runs or plan.repeats, self.limits)
+
+
+def as_outcome(result: DrillResult) -> RunOutcome:
+    """Return the table of a drill as an entry beside the outcomes of runs."""
+    unmet = [each for each in result.limits if each.verdict != "holds"]
+    reasons = {each.text: f"{each.text}, but {each.why}" for each in unmet}
+    has_anomaly = any(each.code == ExitCode.ANOMALY for each in result.repeats)
+    return RunOutcome(
+        result.code,
+        result.folder,
+        result.headline,
+        ". ".join(reasons.values()) or result.headline,
+        broken_limits=[reasons[each.text] for each in unmet if each.verdict == "broken" and not has_anomaly],
+        drill=result,
+    )

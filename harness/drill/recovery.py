@@ -1,0 +1,99 @@
+"""The wait between two failures: until the replicas have caught up, the payments succeed, and PD is as before."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.cluster.api.drill import SLOW_SCORE, Lookout
+from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock
+from quorumquake.harness.drill.catch_up import CatchUp, find_silent, replicas_on
+from quorumquake.harness.drill.service import ServiceLevel
+from quorumquake.harness.drill.watch import Watch
+from quorumquake.harness.feature import Run
+from quorumquake.harness.records.drill.entries import Ended
+from quorumquake.nemesis.situation import PD
+
+LIMIT_NS: Final = 300 * SECOND
+_LOOK_NS: Final = 250 * MILLISECOND
+_AFTER_READMISSION_NS: Final = 3 * SECOND  # for the watch to see it
+_PATIENCE_NS: Final = 45 * SECOND  # after which the user learns what blocks
+
+
+class Recovery:
+    """Waits for the baseline. It changes the cluster only to readmit a slow store, and only if the cluster is ours."""
+
+    def __init__(self, run: Run, clock: Clock, lookout: Lookout, watch: Watch, service: ServiceLevel) -> None:
+        self._run = run
+        self._clock = clock
+        self._lookout = lookout
+        self._watch = watch
+        self._service = service
+        self._members = [node.name for node in run.cluster.nodes if node.role == PD]
+        self._may_readmit = run.features.spec.cluster_choice.owned
+        self._silent: dict[str, str] = {}
+
+    async def before_baseline(self) -> str:
+        """Wait until PD has nothing against a baseline; return what it still has at the limit, as a phrase."""
+        began = self._clock.now()
+        while (why_not := self._why_pd_is_not_back()) and self._clock.now() < began + LIMIT_NS:
+            await self._readmit()
+            await self._pause(_LOOK_NS)
+        nodes = [node.name for node in self._run.cluster.nodes]
+        self._silent = await find_silent(replicas_on(nodes, self._members, self._watch), self._lookout)
+        return why_not
+
+    async def after(self, failure: str, nodes: Sequence[str], repair: tuple[int, int], *, is_last: bool) -> Ended:
+        """Wait after a failure of these nodes. ``repair`` has the start and the end of its repair.
+
+        After the last failure, PD's state can spoil no row, so the wait does not include it.
+        """
+        clock = self._clock
+        catch_up = CatchUp(nodes, self._members, self._watch, self._lookout, clock, since=repair[0])
+        blind = next((f"{node} reveals no replica: {self._silent[node]}" for node in nodes if node in self._silent), "")
+        readmitted: list[str] = []
+        has_said = False
+        while True:
+            if not blind:
+                await catch_up.look()
+            why_not = catch_up.why_not or self._service.why_not_back(self._watch.regions, repair[1], clock.now())
+            if not why_not and not is_last:
+                readmitted += await self._readmit()
+                why_not = self._why_pd_is_not_back()
+            if not why_not or clock.now() >= repair[1] + LIMIT_NS:
+                stores = list(dict.fromkeys(store for store in readmitted if store not in self._watch.evicted))
+                return Ended(clock.now(), failure, catch_up.whole, blind or catch_up.why_not, why_not, stores)
+            if not has_said and clock.now() >= repair[1] + _PATIENCE_NS:
+                has_said = True
+                self._run.watcher.say(f"waiting up to {LIMIT_NS // SECOND} s after {failure}, because {why_not}")
+            await self._pause(_LOOK_NS if catch_up.why_not else SECOND)
+
+    def _why_pd_is_not_back(self) -> str:
+        watch = self._watch
+        if not watch.pd_leader:
+            return "PD has no leader"
+        if watch.stores is None or not watch.regions:
+            return "PD does not list its stores and regions"
+        states, scores = watch.stores.states, watch.stores.slow_scores
+        reasons = [f"PD lists {store} as {state}" for store, state in states.items() if state != "Up"]
+        if not self._may_readmit:
+            how_long = "until its score is 1 and the recovery-duration of evict-slow-store-scheduler has passed"
+            reasons += [f"PD keeps {store} evicted as slow {how_long}" for store in watch.evicted]
+        reasons += [f"{store} has a slow score of {score}" for store, score in scores.items() if score >= SLOW_SCORE]
+        reasons += [f"PD keeps {store} evicted as slow" for store in watch.evicted]
+        for region in watch.regions:
+            reasons += [f"PD lists the replica of region {region.id} on {store} as behind" for store in region.lagging]
+        return next(iter(reasons), "")
+
+    async def _readmit(self) -> Sequence[str]:
+        """End the eviction of stores that PD no longer takes for slow, and return them. It would evict others again."""
+        evicted = self._watch.evicted
+        scores = [self._watch.slow_score(store) for store in evicted]
+        if not self._may_readmit or not scores or self._watch.stores is None or max(scores) >= SLOW_SCORE:
+            return ()
+        await self._lookout.readmit()
+        await self._pause(_AFTER_READMISSION_NS)
+        return evicted
+
+    async def _pause(self, ns: int) -> None:
+        await self._clock.sleep_until(self._clock.now() + ns)

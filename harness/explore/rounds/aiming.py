@@ -1,0 +1,119 @@
+"""Aims three quarters of a search at the components that ``--diff`` changes. It has no part in any verdict."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping, Sequence
+from fnmatch import fnmatchcase
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.text import count, listed
+from quorumquake.harness.explore.rounds.choices import SMALL_LIMITS, beyond_driver, possible_workloads
+from quorumquake.harness.explore.rounds.components import Aim, Component, component_of, components_of
+from quorumquake.harness.explore.rounds.guide import Guide
+from quorumquake.harness.explore.rounds.length import SHORTEST_S
+from quorumquake.harness.explore.rounds.sort import Sort, Turn
+from quorumquake.harness.explore.rounds.tally import Recipe, Round, RoundsTally
+from quorumquake.harness.records.diffs import Diff
+from quorumquake.nemesis.failpoint_faults import FailpointDelay
+from quorumquake.nemesis.registry import FAILPOINTS
+
+_GENERAL_SHARE: Final = 0.25  # of the time, because a change can do harm far from its component
+_CANDIDATES: Final = 40  # recipes for each round
+_ANY_THEME: Final = 1000  # more than a sort has
+
+
+def describe_aims(diff: Diff) -> str:
+    """Say at what the search aims."""
+    names = [each.name for each in components_of(diff.paths)]
+    if not names:
+        return f"no sort of round aims at the files of {diff.name}, so the search stays general"
+    others = [path for path in diff.paths if not component_of(path)]
+    return f"aiming at {listed(names)}" + (f", and not at {count(len(others), 'other file')}" if others else "")
+
+
+def draw_aimed(turns: Mapping[Sort, Turn], tally: RoundsTally, running: Sequence[Round]) -> Recipe | None:
+    """Draw a round of these sorts for the component that has had least time; None if a general round is due."""
+    rounds = [*tally.rounds, *running]
+    if not tally.diff or _is_general_due(rounds):
+        return None
+    by_name = {sort.name: sort for sort in turns}
+    for component in sorted(components_of(tally.diff.paths), key=lambda each: _time_s(rounds, each.name)):
+        if aims := [each for each in component.aims if each.sort in by_name]:
+            aim = _least_tried(aims, component, rounds)
+            sort = by_name[aim.sort]
+            recipe = _nearest(sort, _narrowed(turns[sort], aim, component), aim)
+            points = _failpoints_of(component) if FAILPOINTS in recipe.nemeses else ()
+            return replace(recipe, sort=sort.name, component=component.name, failpoints=points)
+    return None
+
+
+def _time_s(rounds: Sequence[Round], component: str | None = None) -> float:
+    """Return the time of all rounds, or of those for a component. One that failed at once must not look cheap."""
+    chosen = [each for each in rounds if component in (None, each.recipe.component)]
+    return sum(max(each.testing_s + each.overhead_s, 0 if each.has_verdict else SHORTEST_S) for each in chosen)
+
+
+def _is_general_due(rounds: Sequence[Round]) -> bool:
+    """Return whether the general rounds come nearer to their share if the next round is one of them."""
+    usual_s = _time_s(rounds) / max(1, len(rounds))
+    return _time_s(rounds, "") + usual_s / 2 < _GENERAL_SHARE * (_time_s(rounds) + usual_s)
+
+
+def _least_tried(aims: Sequence[Aim], component: Component, rounds: Sequence[Round]) -> Aim:
+    """Return the next aim in turn. Those come last whose sort has had a round for another reason."""
+    own = [each.recipe.sort for each in rounds if each.recipe.component == component.name]
+    others = {each.recipe.sort for each in rounds if each.recipe.component != component.name}
+
+    def tried(place: int) -> tuple[int, bool]:
+        sort = aims[place].sort
+        alike = [at for at, each in enumerate(aims) if each.sort == sort]
+        turns = len(range(alike.index(place), own.count(sort), len(alike)))
+        return turns, sort in others and aims[place] == Aim(sort)
+
+    return aims[min(range(len(aims)), key=tried)]
+
+
+def _narrowed(turn: Turn, aim: Aim, component: Component) -> Turn:
+    """Leave a turn only the nemeses and the workloads of an aim, as far as the user's options allow."""
+    nemeses = [name for name in turn.nemeses if name in aim.nemeses]
+    if nemeses and component.failpoints and FAILPOINTS in turn.nemeses:
+        nemeses.append(FAILPOINTS)
+    nemeses = nemeses or turn.nemeses
+    possible = possible_workloads(turn.given, beyond_driver(turn.given), nemeses)
+    workloads = [name for name in aim.workloads if name in possible]
+    workload = turn.tally.workload or (turn.stream.choice(workloads) if workloads else None)
+    return dataclasses.replace(turn, nemeses=nemeses, tally=replace(turn.tally, workload=workload))
+
+
+def _nearest(sort: Sort, turn: Turn, aim: Aim) -> Recipe:
+    """Return the best of several recipes. The sort draws each of them, so its options fit together."""
+    streams = Streams(turn.tally.seed).below("aimed")
+
+    def candidate(number: int) -> Recipe:
+        stream = streams(sort.name, turn.drawn, number)
+        drawn = stream.below(_ANY_THEME) if aim.themes else turn.drawn
+        # The guide shuns what earlier rounds had. So the later candidates, which lose a tie, are drawn without it.
+        guide = turn.guide if number < _CANDIDATES // 2 else Guide(())
+        return sort.draw(dataclasses.replace(turn, stream=stream, drawn=drawn, guide=guide))
+
+    fit = partial(_fit, aim=aim, wants_failpoints=turn.stream.chance(1, 2))
+    return max(map(candidate, range(_CANDIDATES)), key=fit)
+
+
+def _fit(recipe: Recipe, aim: Aim, *, wants_failpoints: bool) -> tuple[int, ...]:
+    drawn = recipe.options | recipe.workload_options
+    return (
+        any(fnmatchcase(recipe.theme, each) for each in aim.themes),
+        sum(drawn.get(name) in values for name, values in aim.options.items()),
+        wants_failpoints and FAILPOINTS in recipe.nemeses,
+        not set(aim.limits).isdisjoint(drawn.get(SMALL_LIMITS, "").split(",")),
+    )
+
+
+def _failpoints_of(component: Component) -> tuple[str, ...]:
+    return tuple(name for name in FailpointDelay.allowed if any(fnmatchcase(name, it) for it in component.failpoints))

@@ -1,0 +1,243 @@
+"""Begins or continues a search on real servers, and prints what it has found."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import secrets
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.harness.campaigns.batch import cluster_words, write_for_ci
+from quorumquake.harness.campaigns.job_plan import Demand
+from quorumquake.harness.campaigns.jobs import plan_machines, show_plans, side_by_side
+from quorumquake.harness.campaigns.loop import Limits, carry_out
+from quorumquake.harness.campaigns.processes import is_stopping
+from quorumquake.harness.campaigns.tally import continued, followed, new_folder, reserved, with_release, write_tally
+from quorumquake.harness.campaigns.workers import Worker, workers
+from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.config.command_options import EXPLORE, FIXED_IN_ROUNDS, ExploreOptions
+from quorumquake.harness.config.given_options import fields_of
+from quorumquake.harness.config.option_table import SIM
+from quorumquake.harness.config.options import RUN, RunSpec
+from quorumquake.harness.core.errors import (
+    EnvironmentFailure,
+    ExitCode,
+    QuorumquakeError,
+    UsageError,
+    describe,
+    worst_code,
+)
+from quorumquake.harness.core.text import count
+from quorumquake.harness.explore.rounds.aiming import describe_aims
+from quorumquake.harness.explore.rounds.catalogue import sort_of
+from quorumquake.harness.explore.rounds.corpus import Corpus
+from quorumquake.harness.explore.rounds.deep_run import round_spec
+from quorumquake.harness.explore.rounds.draw import draw_sample
+from quorumquake.harness.explore.rounds.left_out import leave_out_triggers
+from quorumquake.harness.explore.rounds.length import next_length_s
+from quorumquake.harness.explore.rounds.order import RoundOrder
+from quorumquake.harness.explore.rounds.pull_request import (
+    add_diff,
+    describe_diff,
+    require_single_requests,
+    written_lcov,
+)
+from quorumquake.harness.explore.rounds.release import oldest
+from quorumquake.harness.explore.rounds.source import Rounds
+from quorumquake.harness.explore.rounds.summary import code_of_search, summarise_search
+from quorumquake.harness.explore.rounds.survey import EngineSurvey, preview_engine, survey_engine
+from quorumquake.harness.explore.rounds.tally import RoundsTally
+from quorumquake.harness.records.diffs import Diff
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.servers import with_topology_read
+from quorumquake.nemesis.registry import NEMESES, NemesisOption
+from quorumquake.reports.explore.page import write_search_page
+from quorumquake.reports.explore.rounds import RoundsSummary
+from quorumquake.reports.explore.rounds_views import rounds_overview, rounds_text
+from quorumquake.reports.terminal.console import as_json, say, say_notes, show
+from quorumquake.reports.words.verdicts import planned_faults
+
+_TIME_LIMIT_S: Final = 3600  # if neither --runs nor --time-limit nor --until-found limits the search
+
+
+def explore_in_docker(workload: str | None, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
+    """Search for anomalies on new clusters in Docker, print the findings, and return the exit code.
+
+    Args:
+        workload: the workload of all rounds; None lets each round draw one.
+        typed: the options from the command line, by name, without ``cluster``.
+        junit_file: where to write the findings as JUnit XML, if anywhere.
+
+    Raises:
+        UsageError: a name or a value is wrong.
+        EnvironmentFailure: no machine can carry out rounds.
+    """
+    options = ExploreOptions(**fields_of(EXPLORE, typed))
+    limits = limits_of(options)
+    deadline = time.monotonic() + limits.time_s
+    if idle := [name for name in typed if name in RUN and RUN[name].needs == SIM]:
+        raise UsageError(f"--{idle[0]} needs {SIM}")
+    typed = with_topology_read(typed)
+    folder = followed(options.resume) if options.resume else None
+    with contextlib.ExitStack() as stack:
+        if folder:
+            stack.enter_context(reserved(folder))
+        tally = _tally_of(folder, workload, typed)
+        require_single_requests(tally)
+        add_diff(tally, options.diff, folder)
+        if options.dry_run:
+            return _preview(tally, options, limits)
+        sample = _checked_sample(tally)
+        corpus = Corpus(Path(options.corpus), folder) if options.corpus else None
+        machines = stack.enter_context(workers(options.scheduler, simulated=False))
+        usable, common = survey(machines, sample, tally.diff)
+        spec = round_spec(sample)
+        demand = Demand.of_round(spec, in_lockstep=bool(tally.lockstep))
+        jobs = side_by_side(plan_machines(usable, demand, options.jobs, limits.trials))
+        tally.nemeses, tally.changed_code = common.nemeses, common.changed_code
+        tally.themes = dict(common.themes)
+        on_known_bugs = leave_out_triggers(tally, common.version)
+        if folder is None:
+            folder = new_folder(tally.seed, typed)
+            stack.enter_context(reserved(folder))
+        write_tally(folder, tally)
+        _announce(tally, folder, len(usable), on_known_bugs, details=options.details)
+        if corpus:
+            say(f"the corpus {options.corpus} has {count(len(corpus.rounds), 'round')} of earlier searches")
+        codes = []
+        is_stopped = False
+        try:
+            source = Rounds(
+                folder,
+                tally,
+                options.round_time_s,
+                sample.accepted,
+                corpus,
+                version=common.version,
+                deadline=deadline,
+                jobs=len(jobs),
+            )
+            is_stopped = carry_out(source, jobs, limits)
+        except (EnvironmentFailure, OSError) as error:
+            say(describe(error)[0])
+            codes.append(ExitCode.ENVIRONMENT)
+        if is_stopped := is_stopped or is_stopping():
+            codes.append(ExitCode.INTERRUPTED)
+        code = worst_code([*codes, code_of_search(tally)])
+        summary = summarise_search(folder, tally, code, interrupted=is_stopped, version=common.version)
+        tested = _tested_words(spec, common.version)
+        return _present(msgspec.structs.replace(summary, tested=tested), options, junit_file)
+
+
+def _preview(tally: RoundsTally, options: ExploreOptions, limits: Limits) -> ExitCode:
+    """Print at what the search would aim, and how its jobs would share the machines."""
+    with without_engine(lambda _: None):  # the survey names these assumptions
+        sample = _checked_sample(tally)
+        demand = Demand.of_round(round_spec(sample), in_lockstep=bool(tally.lockstep))
+    if tally.diff:
+        say(describe_aims(tally.diff))
+    with workers(options.scheduler, simulated=False) as machines:
+        usable, _ = survey(machines, sample, tally.diff, dry_run=True)
+        return show_plans(plan_machines(usable, demand, options.jobs, limits.trials, dry_run=True), options.format)
+
+
+def _tally_of(folder: Path | None, workload: str | None, typed: Mapping[str, Any]) -> RoundsTally:
+    """Return the tally of the search that goes on in this folder, or that of a new search if there is no folder."""
+    if folder is None:
+        given = {name: value for name, value in typed.items() if name in FIXED_IN_ROUNDS}
+        return RoundsTally(typed.get("seed", secrets.randbits(32)), workload, with_release(given))
+    tally = continued(folder, RoundsTally, FIXED_IN_ROUNDS, typed, workload)
+    for each in tally.rounds:
+        sort_of(each.recipe)  # refuses the search of a newer version now, and not after its last round
+    return tally
+
+
+def _announce(tally: RoundsTally, folder: Path, engines: int, on_known_bugs: Iterable[str], *, details: bool) -> None:
+    """Say where the search runs, what it draws from, and what it aims at or leaves out."""
+    say(f"exploring on {count(engines, 'Docker engine')}, seed {tally.seed}, recording to {folder}")
+    say(f"drawing from {planned_faults(tally.nemeses, details=details)}")
+    for sentence in (*describe_diff(tally), *on_known_bugs):
+        say(sentence)
+
+
+def _tested_words(sample: RunSpec, version: str) -> str:
+    """Name the cluster of the rounds and its images, with the version that TiKV reports if the tag is another."""
+    words = cluster_words([sample])
+    return words if version.removeprefix("v") in words else f"{words}, TiKV {version}"
+
+
+def _present(summary: RoundsSummary, options: ExploreOptions, junit_file: Path | None) -> ExitCode:
+    """Write the page of a search, print its result, and return the exit code."""
+    summary = msgspec.structs.replace(
+        summary, lcov=written_lcov(summary), report=write_search_page(rounds_overview(summary))
+    )
+    show(as_json(summary) if options.format == "json" else rounds_text(summary, details=options.details))
+    return write_for_ci(rounds_overview(summary).outcomes(), junit_file, summary.exit_code, summary.tested)
+
+
+def limits_of(options: ExploreOptions) -> Limits:
+    """Return the limits of a search on real servers."""
+    usual_limit_s = math.inf if options.runs or options.until_found else _TIME_LIMIT_S
+    return Limits(options.runs or math.inf, options.time_limit_s or usual_limit_s, options.until_found)
+
+
+def _checked_sample(tally: RoundsTally) -> RoundOrder:
+    """Return a round of the search without faults. Raise a UsageError for a mistake that every round would report."""
+    given = tally.given_to_all
+    if given.get("workload-opt") and tally.workload is None:
+        raise UsageError("--workload-opt needs a WORKLOAD, because each round would draw another one")
+    named = NemesisOption.of(given.get("nemesis", ())).named
+    if beyond := [name for name in named if NEMESES[name].beyond_assumptions]:
+        raise UsageError(f"TiKV does not promise to survive {beyond[0]}: omit it, or try it with `quorumquake run`")
+    accepted = read_known(Path(given["known"])) if given.get("known") else ()
+    sample = RoundOrder(0, draw_sample(tally), next_length_s(()), given, accepted, lockstep=tally.lockstep)
+    round_spec(sample)
+    return sample
+
+
+def survey(
+    candidates: Sequence[Worker], sample: RoundOrder, diff: Diff | None, *, dry_run: bool = False
+) -> tuple[list[Worker], EngineSurvey]:
+    """Return a machine for each Docker engine that can plan the sample round, and what all of them offer.
+
+    Only one machine may divide an engine among its jobs.
+
+    Raises:
+        QuorumquakeError: no machine can plan the round; this is the error of the first one.
+    """
+    by_engine: dict[str, Worker] = {}
+    surveys: list[EngineSurvey] = []
+    errors: list[Exception] = []
+    task = partial(preview_engine, sample) if dry_run else partial(survey_engine, sample, diff)
+    for machine, future in [(each, each.submit(task)) for each in candidates]:
+        try:
+            found = machine.result(future)
+        except (QuorumquakeError, ImportError, OSError) as error:
+            errors.append(error)
+            if machine.address:
+                say(f"the worker {machine.address} gets no rounds: {describe(error)[0]}")
+            continue
+        first = by_engine.setdefault(found.engine or machine.address, machine)
+        if first is machine:
+            surveys.append(found)
+        else:
+            say(f"the worker {machine.address} gets no rounds: its Docker engine has the same id as {first.address}'s")
+    if not surveys:
+        raise errors[0]
+    say_notes(dict.fromkeys(note for each in surveys for note in each.notes))
+    nemeses = _in_all([each.nemeses for each in surveys])
+    themes = {sort: _in_all([each.themes.get(sort, ()) for each in surveys]) for sort in surveys[0].themes}
+    version = oldest(each.version for each in surveys)
+    return list(by_engine.values()), EngineSurvey(
+        "", nemeses, themes=themes, version=version, changed_code=surveys[0].changed_code
+    )
+
+
+def _in_all(offers: Sequence[Sequence[str]]) -> tuple[str, ...]:
+    return tuple(name for name in offers[0] if all(name in each for each in offers))

@@ -1,0 +1,79 @@
+"""``--corpus``: a folder that carries the recipes and states of rounds from one search to the next.
+
+Each search writes only its own file, so searches can share the folder without a lock.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.explore.rounds.guide import starvation_of
+from quorumquake.harness.explore.rounds.tally import Round
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.stored.tallies import CORPUS_FILE
+from quorumquake.reports.terminal.console import say
+
+_SUFFIX: Final = ".states.json"
+_SEARCHES: Final = 20  # the newest ones count, so that the states of an old release fade
+
+
+class _File(msgspec.Struct):
+    rounds: list[Round]
+    schema_version: Literal[3] = 3
+
+
+class Corpus:
+    """Opens or creates a corpus. It only guides, so a file that cannot be read or written costs a message.
+
+    Args:
+        path: its folder.
+        continued: the folder of the search, if that has begun before. Its rounds must not count twice.
+
+    Attributes:
+        rounds: those of the other searches.
+
+    Raises:
+        UsageError: the folder cannot be written.
+    """
+
+    def __init__(self, path: Path, continued: Path | None = None) -> None:
+        self._path = path
+        try:
+            path.mkdir(parents=True, exist_ok=True)
+            tempfile.TemporaryFile(dir=path).close()
+        except OSError as error:
+            raise UsageError(f"--corpus needs a writable folder, which {path} is not: {error.strerror}") from None
+        own = self._file_of(continued) if continued else None
+        files = sorted(file for file in path.glob(f"*{_SUFFIX}") if file != own)  # their names begin with a time
+        self.rounds = [each for file in files[-_SEARCHES:] for each in _read(file)]
+
+    def save(self, search: Path, rounds: Sequence[Round]) -> None:
+        """Write what a guide needs of the rounds of the search in the folder ``search``."""
+        if not rounds:
+            return
+        kept = [
+            msgspec.structs.replace(each, findings=starvation_of(each), known=[], settings=[], folder="")
+            for each in rounds
+        ]
+        try:
+            RunFolder.write_json(self._file_of(search), _File(kept))
+        except EnvironmentFailure as error:
+            say(f"the corpus lacks the latest rounds: {error}")
+
+    def _file_of(self, search: Path) -> Path:
+        return self._path / (search.resolve().name + _SUFFIX)
+
+
+def _read(file: Path) -> list[Round]:
+    try:
+        content = CORPUS_FILE.read(file, _File)
+    except UsageError as error:
+        say(f"going on without it: {error}")
+        return []
+    return content.rounds if content else []

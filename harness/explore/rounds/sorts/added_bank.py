@@ -1,0 +1,41 @@
+"""Rounds of the bank, which a search adds when the bank would fall below its share of the time."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorumquake.harness.explore.rounds.choices import BANK, beyond_driver
+from quorumquake.harness.explore.rounds.deep_run import DeepRun
+from quorumquake.harness.explore.rounds.length import SHORTEST_S
+from quorumquake.harness.explore.rounds.sort import Turn
+from quorumquake.harness.explore.rounds.sorts.guided import draw_guided
+from quorumquake.harness.explore.rounds.tally import Recipe
+
+_SHARE: Final = 0.25  # of the testing time, at least; the bank sees the most kinds of harm
+
+
+class AddedBank(DeepRun):
+    """A guided round whose workload is the bank."""
+
+    name = "bank"
+    title = "the bank"
+    is_urgent = True
+    shortest_s = 60
+
+    def can_draw(self, turn: Turn) -> bool:
+        """Offer a round if the bank would otherwise fall below its share of the time."""
+        return needs_bank(turn)
+
+    def draw(self, turn: Turn) -> Recipe:
+        """Draw as for a guided round."""
+        return draw_guided(turn, BANK)
+
+
+def needs_bank(turn: Turn) -> bool:
+    """Return whether the bank would fall below its share if a round as long as the longest had another workload."""
+    rounds = [*turn.tally.rounds, *turn.running]
+    longest_s = max((each.testing_s for each in rounds), default=0) or SHORTEST_S
+    lengths = [each.testing_s or longest_s for each in rounds]  # or a bank that cannot start would take all rounds
+    bank_s = sum(length for each, length in zip(rounds, lengths, strict=True) if each.recipe.workload == BANK)
+    is_short = bank_s < _SHARE * (sum(lengths) + longest_s)
+    return is_short and not turn.tally.workload and BANK not in beyond_driver(turn.given)

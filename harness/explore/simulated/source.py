@@ -1,0 +1,135 @@
+"""The trials of a simulated search, and what it keeps of their findings."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from quorumquake.harness.campaigns.loop import Counted, Source, each_result
+from quorumquake.harness.campaigns.tally import write_tally
+from quorumquake.harness.campaigns.trial import RunTrial, SimulatedTrial
+from quorumquake.harness.campaigns.workers import Worker
+from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
+from quorumquake.harness.core.text import listed
+from quorumquake.harness.explore.simulated.draw import GENERATION, RunSearch
+from quorumquake.harness.explore.simulated.tally import SimulatedTally, SmallestRun
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.shrink.simulated import shrink
+from quorumquake.reports.campaigns.trial import RunOutcome
+from quorumquake.reports.explore.simulated import SearchFinding
+from quorumquake.reports.terminal.console import say
+from quorumquake.reports.words.verdicts import first_finding
+
+_SHRUNK: Final = 3  # findings at most, because shrinking one may take minutes
+
+
+class SimulatedRuns(Source[RunOutcome]):
+    """Draws the runs that follow those of a tally, and adds their outcomes to it.
+
+    Args:
+        search: draws the runs. It shares its states and parents with the tally.
+        tally: the search so far.
+        folder: the folder of the search; None if it could not be made.
+        report: carries out a run with a folder, on this machine.
+        on_progress: is called after each run.
+    """
+
+    in_order = True
+    batch = GENERATION
+
+    def __init__(
+        self,
+        search: RunSearch,
+        tally: SimulatedTally,
+        folder: Path | None,
+        report: Callable[[RunTrial], RunOutcome],
+        on_progress: Callable[[], None],
+    ) -> None:
+        self._search = search
+        self._tally = tally
+        self._folder = folder
+        self._report = report
+        self._on_progress = on_progress
+        self._next = tally.drawn
+
+    def draw(self, worker: Worker) -> SimulatedTrial | None:
+        """Return the next run, unless the runs of the generation before it must end first."""
+        del worker
+        if self._next // GENERATION > self._tally.drawn // GENERATION:
+            return None
+        self._next += 1
+        return SimulatedTrial(self._search.spec(self._next - 1))
+
+    def record(self, place: int, outcome: RunOutcome, worker: Worker) -> Counted:
+        """Add the next run to the tally."""
+        del place, worker
+        tally = self._tally
+        self._search.merge(tally.drawn, outcome.states or {})
+        tally.summary.add(outcome)
+        if outcome.findings:
+            self._add_finding(tally.drawn, outcome)
+        tally.drawn += 1
+        self._on_progress()
+        return Counted.FOUND if outcome.findings and outcome.code != ExitCode.UNKNOWN else Counted.ENDED
+
+    def save(self) -> None:
+        """Write the tally, if the search has a folder."""
+        if self._folder:
+            try:
+                write_tally(self._folder, self._tally)
+            except EnvironmentFailure as error:  # the seed repeats the search, so its result matters more
+                say(f"{error}; the search goes on, but --resume will repeat its later runs")
+                self._folder = None
+
+    def _add_finding(self, number: int, outcome: RunOutcome) -> None:
+        name = outcome.findings[0].name
+        operations = int(outcome.measures.get("operations", 0))
+        smallest = self._tally.smallest.setdefault(name, SmallestRun(number, operations))
+        if operations < smallest.operations:
+            smallest.number, smallest.operations = number, operations
+        findings = self._tally.summary.findings
+        if earlier := next((each for each in findings if each.name == name), None):
+            earlier.runs += 1
+            return
+        spec = self._search.spec(number)
+        findings.append(SearchFinding(name, number + 1, outcome.code, outcome.summary, spec.command_line()))
+        self._keep(findings[-1], self._report(RunTrial(spec)).folder)
+
+    def _keep(self, finding: SearchFinding, run_folder: str) -> None:
+        """Make a run folder that of a finding."""
+        if run_folder:
+            base = self._folder or Path(self._tally.summary.folder)
+            self._tally.smallest[finding.name].folder = os.path.relpath(run_folder, base)
+            self._tally.locate(base)
+
+    def shrink(self, workers: Sequence[Worker]) -> bool:
+        """Shrink the runs of the first few anomalies, and update their findings. Return whether a signal came."""
+        smallest = self._tally.smallest
+        first = [each for each in self._tally.summary.findings if each.code == ExitCode.ANOMALY][:_SHRUNK]
+        findings = [each for each in first if each.name in smallest and not smallest[each.name].is_shrunk]
+        if not findings:
+            return False
+
+        def on_end(position: int, spec: RunSpec) -> None:
+            finding = findings[position]
+            outcome = self._report(RunTrial(spec))
+            if outcome.code == ExitCode.ANOMALY:
+                results = read_results(RunFolder(Path(outcome.folder)))  # they may have other anomalies, too
+                finding.summary = first_finding(results, finding.name)
+                smallest[finding.name].is_shrunk = True
+                self._keep(finding, outcome.folder)
+                self.save()
+
+        names = [finding.name for finding in findings]
+        say(f"looking for the shortest run with {listed(names)}; Ctrl-C keeps the runs as they are")
+        tasks = [partial(_shortest, self._search.spec(smallest[name].number), name) for name in names]
+        return each_result(tasks, workers, on_end)
+
+
+def _shortest(spec: RunSpec, name: str) -> RunSpec:
+    return shrink(spec, [name]).spec

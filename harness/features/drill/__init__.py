@@ -1,1 +1,0 @@
-"""A drill: one failure after another, each alone, under a load of payments."""

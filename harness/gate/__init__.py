@@ -1,0 +1,1 @@
+"""``quorumquake gate``: the runs and limits that a release must pass."""

@@ -1,0 +1,100 @@
+"""The table ``[lockstep]`` of a gate file: ``fuzz --against`` between the gate's first version and its last one."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from quorumquake.cluster.tikv.releases import REQUESTS_SINCE
+from quorumquake.harness.config.command_options import FUZZ
+from quorumquake.harness.config.given_options import DEFAULT_KEYSPACE, cluster_in, read_options
+from quorumquake.harness.config.options import RUN, SERVERS
+from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.text import length
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.fuzz.lockstep import servers_of
+from quorumquake.harness.fuzz.trial import ProgramTrial, with_enough_stores
+from quorumquake.harness.records.fuzz.request_steps import BASIC, KINDS
+from quorumquake.harness.run.servers import fields_of_run
+from quorumquake.reports.campaigns.trial import RunOutcome
+
+_KEYS: Final = {
+    **{name: RUN[name] for name in ("time-limit", "keyspace")},
+    **{name: FUZZ[name] for name in ("changes", "with", "without")},
+    "kv": SERVERS["kv"],
+}
+# With small limits, a store refuses requests or splits regions by itself. Only faults need disks.
+_OF_RUNS: Final = {*SERVERS, "cluster", "keyspace", "known", "only-new"} - {"small-limits", "disks"}
+_SMALLEST: Final = {"pd": 1, "kv": 1}
+_TIME_LIMIT_S: Final = 600.0
+
+
+class LockstepTrial(ProgramTrial):
+    """Sends the same single requests to two versions."""
+
+    @property
+    def name(self) -> str:
+        """Its name among the runs of the gate."""
+        return f"lockstep, {self.options['version']} against {self.options['against']}"
+
+    @property
+    def announcement(self) -> str:
+        """A sentence that says what the trial will do."""
+        limit = length(round(self.options["time-limit"] * SECOND))
+        return (
+            f"first, {self.options['version']} and {self.options['against']} get the same single requests for {limit}"
+        )
+
+    def carry_out(self) -> RunOutcome:
+        """Carry out the search. Move the findings that do not fail the gate from ``findings`` to ``reported``."""
+        outcome = super().carry_out()
+        failing = [each for each in outcome.findings if not each.only_reported]
+        return replace(
+            outcome,
+            summary=" ".join(each.summary for each in failing) or outcome.summary,
+            anomalies=[name for name in dict.fromkeys(outcome.anomalies) if any(name == each.name for each in failing)],
+            findings=failing,
+            reported=[each for each in outcome.findings if each.only_reported] or UNSET,
+        )
+
+
+def plan_lockstep(
+    table: Mapping[str, Any], versions: Sequence[str], of_runs: Mapping[str, Any], seed: int
+) -> LockstepTrial:
+    """Return the trial that a table asks for. It records beside the runs of the last version, where ``compare`` looks.
+
+    Args:
+        table: the content of ``[lockstep]``.
+        versions: those of the gate.
+        of_runs: the options that all runs of the gate have.
+        seed: the seed of the programs.
+
+    Raises:
+        UsageError: a key or a value is wrong, or the gate has no two versions in Docker.
+    """
+    if len(versions) < 2 or versions[0] == versions[-1]:
+        raise UsageError("[lockstep] needs versions with the old release and the new one")
+    if cluster_in(of_runs).kind != "docker":
+        raise UsageError('[lockstep] needs cluster = "docker" below the line [options]')
+    options = {"time-limit": _TIME_LIMIT_S} | {name: value for name, value in of_runs.items() if name in _OF_RUNS}
+    if of_runs.get("api-version") == 2:
+        options.setdefault("keyspace", DEFAULT_KEYSPACE)
+    options |= read_options(table, _KEYS, "[lockstep]: ", "key")
+    options |= {"version": versions[-1], "against": versions[0], "seed": seed}
+    options["out"] = str(Path(of_runs.get("out", RUN["out"].default)) / versions[-1])
+    options = with_enough_stores(options)
+    _require_fitting(options)
+    return LockstepTrial(None, options)
+
+
+def _require_fitting(options: Mapping[str, Any]) -> None:
+    """Refuse before the first run what ``fuzz`` would refuse."""
+    require_names("kind of step", options.get("without", ()), KINDS - BASIC, "[lockstep]: ")
+    require_names("kind of step that depends on the version", options.get("with", ()), REQUESTS_SINCE, "[lockstep]: ")
+    sized = options if options.get("topology") else {**_SMALLEST, **options}
+    fields = fields_of_run({name: value for name, value in sized.items() if name in RUN | SERVERS}, {})
+    servers_of(fields["docker"], options["against"])

@@ -1,0 +1,1 @@
+"""``quorumquake guarantees``: which guarantees of a payment system hold."""

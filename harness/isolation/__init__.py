@@ -1,0 +1,1 @@
+"""``quorumquake isolation``: what each isolation level of an SQL database allows."""

@@ -1,0 +1,1 @@
+"""``--leaks``: records what the stores use, and what they still hold when they are idle."""

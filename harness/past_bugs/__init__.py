@@ -1,0 +1,1 @@
+"""``quorumquake past-bugs``: the scenarios of bugs that TiKV once had."""

@@ -1,0 +1,1 @@
+"""``quorumquake shrink``: looks for a smaller run with the same finding."""

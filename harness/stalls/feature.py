@@ -1,0 +1,279 @@
+"""Joins the probes, the operation ``settle``, their checkers and their section of the report to a run."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from quorumquake.checkers.invariants import Invariant
+from quorumquake.checkers.stalls import settling
+from quorumquake.checkers.stalls.checker import NAME, ProgressChecker
+from quorumquake.cluster.api.facilities import facilities_of
+from quorumquake.cluster.api.stalls import Probes
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, describe
+from quorumquake.harness.core.generators import at_times, observed, on_nemesis, phases
+from quorumquake.harness.core.interfaces import Checker, Generator, Section, Workload
+from quorumquake.harness.core.op import INFO, NEMESIS, SETTLE, Op
+from quorumquake.harness.core.time import MILLISECOND, Clock
+from quorumquake.harness.feature import BackgroundTask, CheckCase, NemesisOps, Phase, Settings
+from quorumquake.harness.history.fault_rows import Setup
+from quorumquake.harness.history.fault_table import needs_setup
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.server_exits import read_exits
+from quorumquake.harness.recorded_check import RecordedCheck
+from quorumquake.harness.records.results import Results
+from quorumquake.harness.records.stalls.probes import PROBES, Begin, Conditions, End
+from quorumquake.harness.records.stalls.settling import SweptLock
+from quorumquake.harness.stalls.first_look import FirstLooker
+from quorumquake.harness.stalls.locks import LockProbe
+from quorumquake.harness.stalls.prober import Prober
+from quorumquake.harness.stalls.record import ProbeRecord
+from quorumquake.harness.stalls.steps import PATIENCE, settle
+from quorumquake.harness.stalls.surroundings import FaultWatch, KeyWatch
+from quorumquake.harness.stalls.watch import Watch
+from quorumquake.nemesis.registry import NEMESES
+from quorumquake.workloads.parts.registry import prefix_of
+
+
+def _watches(spec: RunSpec) -> bool:
+    """Return whether probes run beside the workload, and not only after it."""
+    return spec.probes or needs_setup(spec.nemesis, Setup.PROBES)
+
+
+class Settling(RecordedCheck):
+    """Probes the cluster. ``settle`` follows the final reads, so these still meet what the faults have left.
+
+    If the probes themselves fail, the run goes on without them. It is then unknown, unless it has them only because
+    every run on new servers does.
+    """
+
+    record = PROBES
+    switch = "probes"
+    judges_in_progress = True
+    _is_omitted = False
+
+    def __init__(self, spec: RunSpec, settings: Settings) -> None:
+        super().__init__(spec, settings)
+        settings.settles |= _watches(spec) or needs_setup(spec.nemesis, Setup.SETTLING)
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return _watches(spec) or spec.docker is not None
+
+    @staticmethod
+    def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
+        """Turn the probes on for a planted bug that only they can see. Without one, the simulation never stalls."""
+        if not given.get("bug"):
+            return {}
+        from quorumquake.cluster.sim.bugs.catalogue import BUGS  # noqa: PLC0415 (a check loads no cluster)
+
+        bug = BUGS.get(given["bug"])
+        return {"probes": True} if bug and bug.options.get("probes") else {}
+
+    @property
+    def _creates_cluster(self) -> bool:
+        return self.spec.simulated or self.spec.cluster_choice.new_servers
+
+    @property
+    def _looks_first(self) -> bool:
+        """Whether ``settle`` begins without writes. That takes time, which would change the history of each seed."""
+        return not self.spec.simulated
+
+    def refuse(self, workload: Workload) -> None:
+        if not self.spec.simulated and not self.spec.cluster_choice.real_tikv:
+            raise UsageError("--probes needs a cluster of TiKV: omit it")
+        if not self._creates_cluster and not prefix_of(workload):
+            raise UsageError(f"--probes writes only below the keys of the workload, and {self.spec.workload} has none")
+
+    # The run.
+
+    def join(self) -> bool:
+        return (self.settings.settles or self._settles_by_default()) and self._prepare()
+
+    def _settles_by_default(self) -> bool:
+        """Return whether the new servers must recover from all faults of the run. A drill measures that itself."""
+        is_promised = not any(NEMESES[name].beyond_assumptions for name in self.spec.nemesis)
+        return is_promised and not self.settings.is_timed
+
+    async def before_set_up(self, split_keys: Sequence[bytes]) -> None:
+        """Omit probes that only the default chose if a store is too old: we do not know what its replicas promise."""
+        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check loads nothing of TiKV)
+
+        if not self.settings.settles and releases.older_store(self.run.cluster.describe(), releases.OLDEST):
+            self._is_omitted = True
+            self.run.warn("this release is too old for the check for stalls")
+
+    async def judge_start(self, clock: Clock, record: Callable[[Op], Op]) -> None:
+        if not self._creates_cluster or not self._prepare():
+            return
+        self.run.watcher.step("probing the regions, which did not get ready")
+        async with self.during_run():
+            if self._probes is not None:
+                self._prober = Prober(self._probes, self._record, clock, self._conditions, self._prefix)
+                invoked = record(Op(-1, clock.now(), NEMESIS, INFO, SETTLE, {}))
+                record((await self._settle(invoked, has_run=False)).replace(time=clock.now()))
+
+    def _prepare(self) -> bool:
+        """Return whether probes are possible."""
+        if not self.spec.simulated:
+            from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415 (a check loads no client)
+
+            if not build.is_available():
+                self.run.warn(f"without Go {build.needed_go()}, the run cannot verify that regions and locks settle")
+                return False
+        self._prefix = b"" if self._creates_cluster else prefix_of(self.run.workload)
+        self._faults = FaultWatch()
+        self._keys = KeyWatch(self.run.workload)
+        self._prober: Prober | None = None
+        self._watching = asyncio.Lock()
+        self._is_settling = False
+        self._safe_point = 0
+        self._failure = ""
+        return True
+
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        self._probes = None
+        if self._is_omitted:
+            yield
+            return
+        async with contextlib.AsyncExitStack() as stack:
+            self._record = self._open_record(stack)
+            with self._noting_failure():
+                self._probes = await self._open_probes(stack)
+            if _watches(self.spec):
+                self.run.watcher.say(f"the bound for stalls is {self._record.begin.timers.describe()}")
+            try:
+                yield
+            finally:
+                if self._prober is not None:
+                    await self._prober.forget_requests()
+                with contextlib.suppress(OSError):  # the checker misses this entry
+                    self._record.add(End(self._failure))
+
+    def _open_record(self, stack: contextlib.AsyncExitStack) -> ProbeRecord:
+        timers = facilities_of(self.run.cluster).timers()
+        begin = Begin(timers, timers.bound_ms, knows_faults=self._creates_cluster)
+        syncs = self.run.folder is not None and not self.spec.simulated
+        return ProbeRecord(begin, stack.enter_context(self.run.writer(PROBES)), syncs=syncs)
+
+    async def _open_probes(self, stack: contextlib.AsyncExitStack) -> Probes:
+        if simulated := facilities_of(self.run.cluster).probes:
+            return simulated()
+        from quorumquake.harness.workers.own_client import own_probes  # noqa: PLC0415 (a check loads no client)
+
+        end = self._prefix and self._prefix[:-1] + b"0"  # "0" follows "/"
+        return await stack.enter_async_context(own_probes(self.run, keys=(self._prefix, end)))
+
+    @contextlib.contextmanager
+    def _noting_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except (EnvironmentFailure, OSError) as error:
+            self._failure = self._failure or f"the probes failed: {describe(error)[0]}"
+
+    def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask | None:
+        if self._probes is None:
+            return None
+        self._prober = Prober(self._probes, self._record, clock, self._conditions, self._prefix)
+        return self._watch(self._prober) if _watches(self.spec) else None
+
+    async def _watch(self, prober: Prober) -> None:
+        watch = Watch(prober, self._keys, prefix_of(self.run.workload), self.settings.lone_key, self._is_under_fault)
+        async with self._watching:
+            with self._noting_failure():
+                while not self._is_settling:
+                    await prober.sweep(watch.probe)
+
+    def _is_under_fault(self) -> bool:
+        """Return whether a fault is in force. The nemesis lists one before its injection is complete."""
+        return bool(self.run.nemesis and self.run.nemesis.in_force()) and not self._faults.is_starting
+
+    def _conditions(self) -> Conditions:
+        nemesis = self.run.nemesis
+        return self._faults.conditions(nemesis.in_force(), nemesis.maybe_in_force()) if nemesis else Conditions()
+
+    def limit_safe_point(self, ts: int) -> int:
+        self._safe_point = max(self._safe_point, ts)
+        return ts
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        if phase == "all":  # unlike ``observe``, this does not wait until the entries of all processes are in order
+            return observed(generator, lambda op: (self._faults if op.process == NEMESIS else self._keys).observe(op))
+        if phase == "final" and self._creates_cluster and not self._is_omitted:
+            return phases(generator, on_nemesis(at_times([(0, Op(-1, 0, NEMESIS, INFO, SETTLE, {}))])))
+        return generator
+
+    def nemesis_ops(self) -> NemesisOps:
+        return {SETTLE: self._settle} if self._creates_cluster else {}
+
+    async def _settle(self, op: Op, *, has_run: bool = True) -> Op:
+        self._is_settling = True
+        if not self.settings.settles and (down := self._down_for_good()):  # the checker of the servers judges that
+            self._failure = f"{down[0]} had ended, and did not start again"
+            return op.replace(error=self._failure)
+        async with self._watching, contextlib.AsyncExitStack() as stack:
+            with self._noting_failure():
+                if self._prober is not None:
+                    if has_run and self._looks_first:
+                        await self._prober.probes.cancel_orders()
+                        await FirstLooker(self._prober, self.spec.time_limit_ns // MILLISECOND).look(PATIENCE)
+                    locks = await self._open_locks(stack)
+                    result = await settle(self._prober, locks, self._keys.keys(), self._safe_point, self._end_key())
+                    return op.replace(value=msgspec.to_builtins(result))
+        return op.replace(error=self._failure)
+
+    def _down_for_good(self) -> list[str]:
+        exits = read_exits(self.run.folder.exits) if self.run.folder else None
+        return [each.node for each in exits or () if each.restarted is None]
+
+    def _end_key(self) -> bytes:
+        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check loads no client)
+
+        return Access.of(self.spec).end_key
+
+    async def _open_locks(self, stack: contextlib.AsyncExitStack) -> LockProbe:
+        """Return the sweeper of all locks, with a new client of client-go that no fault has touched."""
+        if self.spec.simulated or self.spec.uses_raw:
+            return LockProbe(_no_locks)
+        from quorumquake.harness.workers.own_client import own_clients  # noqa: PLC0415 (a check loads no client)
+
+        stores = await stack.enter_async_context(own_clients(self.run))
+        return LockProbe(stores.open().sweep_locks)
+
+    # The check and the report.
+
+    def judges(self, case: CheckCase) -> list[Checker]:
+        own: list[Checker] = []
+        # The runs of earlier versions have no probes.
+        folder = case.folder
+        if _watches(self.spec) or (folder and (PROBES.path(folder).exists() or settling.had_probes(case.history))):
+            own.append(ProgressChecker(PROBES.read(folder, case.history.attachments)))
+        if SETTLE in case.history.f_names:
+            own.append(Invariant(settling.NAME, settling.find_stuck_locks, settling.describe_settling))
+        return own
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
+        """Replace the unknown verdicts by a warning if probes that only the default chose could not run."""
+        if self.settings.settles or SETTLE not in case.history.f_names:
+            return results
+        if failure := next((op.error for op in case.history.nemesis_ops() if op.f == SETTLE and op.error), None):
+            own = (NAME, settling.NAME)
+            results.verdicts = [each for each in results.verdicts if each.checker not in own or each.valid is False]
+            results.warnings.append(f"the run had no check for stalls, because {failure}")
+        return results
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        from quorumquake.reports.stalls.section import availability_sections  # noqa: PLC0415 (a check does not need it)
+
+        return availability_sections(results)
+
+
+async def _no_locks() -> list[SweptLock]:
+    return []

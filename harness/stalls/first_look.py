@@ -1,0 +1,226 @@
+"""Asks every replica, and PD, before the probes write.
+
+A write renews the index that a safe timestamp waits for, and wakes a hibernating region. A read can wake it too. So a
+region first gets only questions that its stores answer from memory, and gets reads once its replicas agree.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorumquake.cluster.api.stalls import Answer, Route, SafeTs
+from quorumquake.cluster.api.store import LOGICAL_BITS
+from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.records.stalls.probes import WITHOUT_WRITE, Attempt, FirstLook, Kind, ReplicaState, Subject
+from quorumquake.harness.stalls import agreement
+from quorumquake.harness.stalls.prober import SWEEP_NS, Prober
+from quorumquake.harness.stalls.routing import Reply
+from quorumquake.harness.system.aio import all_of
+
+_GRACE: Final = 6  # the sweeps in which a failure that cannot be judged may still pass
+_NO_STATE: Final = "a server does not reveal its state"
+_NAMES: Final = {"timestamps": "timestamp of PD", **WITHOUT_WRITE}
+
+
+@dataclass
+class _Goal:
+    """The index that the replicas of a region must apply, for the ``epoch`` at which its leader had committed it."""
+
+    epoch: tuple[int, int]
+    index: int
+
+
+class FirstLooker:
+    """Follows the regions that PD lists at the start, until each has passed, has stalled or cannot be judged.
+
+    Args:
+        run_ms: the length of the run. A failure with a longer deadline is not judged.
+    """
+
+    def __init__(self, prober: Prober, run_ms: int) -> None:
+        self._prober = prober
+        self._timers = prober.record.begin.timers
+        self._run_ms = run_ms
+        self._present = 0  # PD's first timestamp
+        self._open: set[int] | None = None
+        self._goals: dict[int, _Goal] = {}  # by region; 0 is PD
+        self._passed: set[Subject] = set()
+        self._skipped: dict[Subject, str] = {}  # with the reason
+
+    async def look(self, patience: int) -> None:
+        """Probe, and record what has passed. Give up after ``patience`` times the longest deadline of a failure."""
+        prober = self._prober
+        start, sweeps = prober.clock.now(), 0
+        while True:
+            attempts = await prober.sweep(self._probe, self._probe_members)
+            sweeps += 1
+            failed = [each for each in attempts if each.error and not each.is_late]
+            stalls = [stall for each in failed if (stall := prober.stalls.current.get(each.subject))]
+            longest_ns = max((each.bound_ns for each in stalls if each.proof is None), default=0)
+            may_pass = sweeps < _GRACE and any(map(self._may_pass_soon, failed))
+            if not may_pass and prober.clock.now() - start >= patience * longest_ns:
+                break
+        await prober.forget_requests()
+        unjudged = self._skipped | {each.subject: self._why_unjudged(each) for each in failed}
+        passed = Counter(kind for kind, _, _ in self._passed - unjudged.keys())
+        reasons = Counter(f"{_NAMES[kind]} ({why})" for (kind, _, _), why in sorted(unjudged.items()) if why)
+        prober.record.add(FirstLook(start, prober.clock.now(), dict(sorted(passed.items())), dict(reasons)))
+
+    def _may_pass_soon(self, attempt: Attempt) -> bool:
+        return attempt.kind != "safe-ts" or 3 * self._timers.resolved_ms * MILLISECOND <= _GRACE * SWEEP_NS
+
+    def _why_unjudged(self, attempt: Attempt) -> str:
+        """Return why a failure at the end of the look has no verdict; empty if it has."""
+        if (stall := self._prober.stalls.current.get(attempt.subject)) and stall.proof:
+            return ""
+        if attempt.deadline_ms > self._run_ms:
+            return f"the deadline of {attempt.deadline_ms / 1000:.0f} s exceeds the run"
+        return "no steady failure up to the deadline" if attempt.voters else attempt.error
+
+    def _judged(self, attempt: Attempt, deadline_ms: int) -> Attempt:
+        """Return the attempt with its deadline. It promises nothing if that exceeds the run."""
+        if not attempt.error or attempt.is_late:
+            self._passed.add(attempt.subject)
+            return attempt if attempt.error else Attempt(*attempt.subject, attempt.node)
+        self._passed.discard(attempt.subject)
+        return replace(attempt, deadline_ms=deadline_ms, voters=attempt.voters if deadline_ms <= self._run_ms else ())
+
+    def _skip(self, kind: Kind, region: int, name: str, why: str) -> list[Attempt]:
+        self._skipped[kind, region, name] = why
+        return []
+
+    def _goal(self, region: int, of_leader: ReplicaState) -> int:
+        goal = self._goals.get(region)
+        if goal is None or goal.epoch != of_leader.epoch:
+            goal = self._goals[region] = _Goal(of_leader.epoch, of_leader.committed)
+        return goal.index
+
+    # PD.
+
+    async def _probe_members(self) -> list[Attempt]:
+        probes = self._prober.probes
+        members = await probes.members()
+        answers = dict(zip(members, await all_of(map(probes.member_state, members)), strict=True))
+        states = {member: each for member, each in answers.items() if isinstance(each, ReplicaState)}
+        leader = agreement.leader_of(states)
+        attempts: list[Attempt] = []
+        for member in members:
+            if member not in states or not leader:  # an election fails the probe of the timestamps
+                attempts.append(Attempt("member", 0, member, leader, _NO_STATE if leader else "PD has no leader"))
+                continue
+            error = agreement.why_member_differs(states[member], leader, states[leader], self._goal(0, states[leader]))
+            attempt = Attempt("member", 0, member, leader, error, mark=states[member].applied, replicas=answers)
+            attempts.append(self._judged(replace(attempt, voters=(tuple(members),)), self._timers.bound_ms))
+        return attempts
+
+    # Regions.
+
+    async def _probe(self, route: Route) -> list[Attempt]:
+        if self._open is None:  # PD's own merges and splits must not prolong the look
+            self._open = {each.id for each in self._prober.routes}
+            self._present = self._prober.ts
+        if route.id not in self._open:
+            return []
+        attempts = await self._probe_region(route)
+        if all(each.is_late or not each.error for each in attempts):
+            self._open.discard(route.id)
+        return attempts
+
+    async def _probe_region(self, route: Route) -> list[Attempt]:
+        answers = await self._prober.replicas(route)
+        failures = {each.outcome for each in answers.values() if isinstance(each, Answer)} - {"not-leader"}
+        if "unsupported" in failures:
+            return self._skip("agreement", route.id, "", _NO_STATE)
+        if failures:
+            return [Attempt("agreement", route.id, error=_NO_STATE)]
+        states = {store: each for store, each in answers.items() if isinstance(each, ReplicaState)}
+        leader = agreement.leader_of(states)
+        sleep_ms = self._timers.sleep_ms if agreement.may_sleep(states, route) else 0
+
+        outdated = agreement.why_outdated(route, states)
+        other_leader = f"PD takes {route.leader or 'no store'} for the leader" if leader != route.leader else ""
+        view = _attempt(("route", route.id, ""), route, leader, outdated or other_leader)
+        of_pd = [self._judged(view, self._timers.route_ms + sleep_ms)] if leader or outdated else []
+        if outdated:
+            return of_pd
+        of_replicas = [self._judged(each, self._timers.bound_ms + sleep_ms) for each in self._compare(route, states)]
+        if any(each.error for each in of_replicas):
+            return [*of_pd, *of_replicas]
+        readers = [store for store in route.peers if store not in route.witnesses]
+        safe = await self._probe_safe_timestamps(route, leader, readers)
+        reads = await all_of(self._read(route, leader, store) for store in self._left("read", route, readers))
+        return [*of_pd, *of_replicas, *safe, *reads]
+
+    def _compare(self, route: Route, states: dict[str, ReplicaState]) -> list[Attempt]:
+        leader = agreement.leader_of(states)
+        if not leader:
+            return [_attempt(("agreement", route.id, min(route.peers)), route, "", "no replica leads")]
+        goal = self._goal(route.id, states[leader])
+        errors = {store: agreement.why_replica_differs(route, states, store, goal) for store in route.peers}
+        applied = {store: each.applied for store, each in states.items()}
+        return [
+            _attempt(("agreement", route.id, store), route, leader, error, applied.get(store, 0))
+            for store, error in errors.items()
+        ]
+
+    def _left(self, kind: Kind, route: Route, stores: list[str]) -> list[str]:
+        return [store for store in stores if (kind, route.id, store) not in self._passed]
+
+    async def _read(self, route: Route, leader: str, store: str) -> Attempt:
+        subject: Subject = ("read", route.id, store)
+        reply = Reply(leader, await self._prober.read(subject, route), (leader,))
+        return self._judged(self._prober.attempt(subject, route, reply), self._timers.bound_ms)
+
+    async def _probe_safe_timestamps(self, route: Route, leader: str, stores: list[str]) -> list[Attempt]:
+        """Ask the leader, and once it has passed the followers, which get their safe timestamps from it."""
+        if not self._timers.resolved_ms or leader not in stores:
+            return []
+        attempts: list[Attempt] = []
+        for group in ([leader], stores):
+            asked = (self._probe_safe_ts(route, leader, store) for store in self._left("safe-ts", route, group))
+            attempts += [attempt for each in await all_of(asked) for attempt in each]
+            if ("safe-ts", route.id, leader) not in self._passed:
+                break
+        return attempts
+
+    async def _probe_safe_ts(self, route: Route, leader: str, store: str) -> list[Attempt]:
+        probes = self._prober.probes
+        subject: Subject = ("safe-ts", route.id, store)
+        safe = await probes.safe_ts(route, store)
+        if isinstance(safe, Answer):
+            has_none = safe.outcome == "unsupported"
+            return self._skip(*subject, "the store keeps none") if has_none else [Attempt(*subject, leader, _NO_STATE)]
+        goal, what = self._present, "the present"
+        if safe.ts < goal:
+            scan = await probes.oldest_lock(route, leader, goal)
+            if scan.outcome not in ("served", "locked"):
+                return [Attempt(*subject, leader, "the locks cannot be scanned")]
+            if scan.lock:  # a pipelined transaction holds it just below its start_ts
+                goal, what = scan.lock.start_ts - 1, f"the lock of transaction {scan.lock.start_ts}"
+        if safe.ts >= goal:
+            return [self._judged(Attempt(*subject, leader), 0)]
+        if excuse := self._why_not_promised(safe, is_follower=store != leader, has_lock=goal != self._present):
+            return [Attempt(*subject, leader, excuse)]
+        behind = f"{safe.ts}, {((goal - safe.ts) >> LOGICAL_BITS) / 1000:.1f} s" if safe.ts else "0, and so"
+        error = f"it is {behind} behind {what}{', and the replica has paused it' if safe.is_paused else ''}"
+        return [self._judged(_attempt(subject, route, leader, error, goal), self._timers.safe_ts_ms)]
+
+    def _why_not_promised(self, safe: SafeTs, *, is_follower: bool, has_lock: bool) -> str:
+        # A leader ends its round as soon as a majority has answered, so it promises no single follower a message.
+        if is_follower and safe.silent_ms > self._timers.safe_ts_round_ms:
+            return "the leader has sent the follower none"
+        # Behind a lock, a leader repeats its timestamp with the old index. After a merge, followers discard that.
+        if is_follower and has_lock:
+            return "a lock keeps the leader from renewing it"
+        # A store drops the timestamps of all its regions for as long as their locks exceed that quota.
+        return "resolved-ts.memory-quota may stop it" if self._timers.limits_resolver else ""
+
+
+def _attempt(subject: Subject, route: Route, leader: str, error: str, mark: int = 0) -> Attempt:
+    """Return the record of a probe. A new epoch counts as progress, as does a new ``mark``."""
+    leaders = (leader,) if leader else ()
+    return Attempt(*subject, leader, error, mark=mark + sum(route.epoch), leaders=leaders, voters=route.voters)
