@@ -14,7 +14,7 @@ from quorumquake.harness.campaigns import processes
 from quorumquake.harness.campaigns.trial import RunTrial
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.run.plan import make_spec
-from tests.harness.campaigns.storm import HANGS_S, interrupt, start
+from tests.harness.campaigns.signals import HANGS_S, interrupt, start
 from tests.support import properties
 from tests.support.processes import is_empty_within
 

@@ -25,7 +25,7 @@ from quorumquake.harness.records.results import Results
 from quorumquake.harness.run.plan import spec_of
 from quorumquake.harness.system.machine_load import Counters
 from quorumquake.reports.campaigns.trial import RunOutcome
-from tests.checkers.progress.test_stalls import HISTORY
+from tests.checkers.stalls.test_stalls import HISTORY
 
 SATURATED = Sample(0, 5, idle=0)
 STALL = Anomaly("stalled-region", [], "region 4 did not serve", start_ns=100 * SECOND, end_ns=160 * SECOND)

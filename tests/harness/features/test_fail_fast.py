@@ -21,8 +21,8 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.workers.sequencer import Sequencer
+from tests.harness.epochs.runs import Listener, Run
 from tests.harness.features.alone import alone
-from tests.harness.features.epochs.runs import Listener, Run
 from tests.workloads.saboteurs import DropsWrites
 
 

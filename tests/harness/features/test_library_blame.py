@@ -26,7 +26,7 @@ from quorumquake.harness.run.stored import check_of, judge
 from quorumquake.reports.run.details import run_text
 from quorumquake.reports.statistics.overview import overview
 from quorumquake.reports.words.verdicts import headline
-from tests.harness.features.epochs.runs import Run
+from tests.harness.epochs.runs import Run
 from tests.workloads import saboteurs
 from tests.workloads.test_saboteurs import OPTIONS, SHORT, SIMULATED
 

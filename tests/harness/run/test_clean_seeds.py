@@ -19,7 +19,7 @@ NAMES = [name for name, each in WORKLOADS.items() if not why_unsupported(each, S
 TRANSACTIONAL = [name for name in NAMES if WORKLOADS[name].has_transactions]
 PROMISED = {
     name for each in GUARANTEES for name, _ in each.workloads
-}  # tests/harness/campaigns/test_guarantees.py runs these
+}  # tests/harness/guarantees/test_command.py runs these
 MIXED = {"locks": "mixed", "commit": "mixed", "read_from": "mixed"}
 OF_THE_BANK = [
     {"nodes": 3},

@@ -1,4 +1,4 @@
-"""``explore --cluster docker`` on the stand-in. tests/harness/campaigns/test_rounds.py has the other cases."""
+"""``explore --cluster docker`` on the stand-in. tests/harness/explore/test_rounds.py has the other cases."""
 
 from __future__ import annotations
 

@@ -1,0 +1,106 @@
+"""Runs with epochs that do not end as planned, or whose checks fall behind."""
+
+import shutil
+import signal
+import subprocess
+import sys
+import time
+
+import pytest
+
+from quorumquake.harness.check import background
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.epochs import feature as live
+from quorumquake.harness.features import resources
+from quorumquake.harness.history.epoch_folder import EpochFolder, all_entries, epochs_of, sha256_of
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run.stored import judge_run
+from tests.conftest import checkers_pass
+from tests.harness.epochs.runs import Listener, Run
+from tests.support.forked import quorumquake
+
+pytestmark = pytest.mark.long
+
+
+def test_after_a_kill_all_that_was_recorded_is_judged(tmp_path):
+    words = ["run", "bank", "--nemesis", "none", "--time-limit", "1h", "--epoch-size", "50", "--out", tmp_path]
+    with subprocess.Popen([sys.executable, "-m", "quorumquake", *words], stderr=subprocess.DEVNULL) as harness:
+        while harness.poll() is None and not list(tmp_path.glob("latest/epochs/00007")):
+            time.sleep(0.02)
+        harness.send_signal(signal.SIGKILL)
+    folder = RunFolder.open(tmp_path / "latest")
+    results, _ = judge_run(folder)
+    assert {each.checker: each.valid for each in results.verdicts if each.valid is not True} == dict.fromkeys(
+        ["epochs", "old-data"], "unknown"
+    )
+    recorded = sum(
+        op.type == "invoke" and op.f != "set-up" and "again" not in (op.ext or {}) for op in all_entries(folder)
+    )
+    counts = results.details_of("stats")["operations"]
+    assert counts["ok"] + counts["fail"] + counts["info"] == recorded >= 350
+
+
+def test_a_kill_before_the_first_file_of_an_epoch_leaves_the_history_readable(tmp_path):
+    quorumquake("run", "bank", "--nemesis", "none", "--time-limit", "3", "--epoch-size", "50", cwd=tmp_path)
+    folder = RunFolder.open(tmp_path / "runs/latest")
+    before = list(all_entries(folder)), sha256_of(folder)
+    epoch = EpochFolder(folder, len(epochs_of(folder)))
+    epoch.path.mkdir()
+    assert (list(all_entries(folder)), sha256_of(folder)) == before
+
+    epoch.summary.touch()  # so it once had a history
+    with pytest.raises(UsageError, match="cannot read a history"):
+        list(all_entries(folder))
+
+
+def test_a_run_ends_in_order_when_the_disk_runs_low(tmp_path, monkeypatch):
+    listener, usage = Listener(), shutil.disk_usage(tmp_path)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage._replace(free=10**6 if listener.epoch > 2 else 10**8))
+    monkeypatch.setattr(resources, "LOOK_EVERY_S", 0)
+    run = Run(tmp_path, "register", listener, time_limit="24h")
+    assert listener.said[0].endswith("of disk; 100 MB are free, so it will end early")
+    assert str(run.recorded.failure).startswith("the run ended before its time limit: only 1 MB are free on the disk")
+    assert listener.epoch == 3
+    assert run.results.valid is True
+    run.results.failure = str(run.recorded.failure)
+    run.folder.write_json(run.folder.results, run.results)
+    checked = quorumquake("check", run.folder.path)
+    assert (checked.returncode, checked.stderr) == (4, f"{run.results.failure}\n")
+
+
+def test_the_first_epoch_is_checked_before_its_end(tmp_path, monkeypatch):
+    class DropsCommits(Listener):
+        async def commit(self, txn, keys):
+            return await self.commit_without(txn, keys if self.is_active and self.strikes < 3 else [])
+
+        def tick(self):
+            time.sleep(0.05)
+            if any(each.startswith("anomaly, for the verdict") for each in self.said) and not self.turns:
+                self.turns = 1
+                signal.raise_signal(signal.SIGINT)
+
+    monkeypatch.setattr(live, "LOOK_EVERY_S", 0.3)
+    run = Run(tmp_path, "bank", DropsCommits(), time_limit="10m", rate=10, epoch_size=None)
+    assert run.recorded.interrupted
+    assert run.results.valid is False
+    assert not run.folder.is_long
+
+
+def test_the_load_on_a_real_server_slows_down_while_the_checks_are_behind(postgresql, tmp_path, monkeypatch):
+    listener, poll = Listener(), background.BackgroundChecks.poll
+    monkeypatch.setattr(
+        background.BackgroundChecks, "poll", lambda self, timeout_s=0: timeout_s and poll(self, timeout_s)
+    )
+    run = Run(tmp_path, "bank", listener, cluster=postgresql.url, rate=0, time_limit=3, epoch_size=20)
+    assert checkers_pass(run.results), run.results.verdicts
+    assert "the checks fall behind, so the load slows down" in listener.said
+    assert any("the load was slowed down" in warning for warning in run.results.warnings)
+    assert listener.epoch < 30  # at full speed it would have had hundreds
+
+
+def test_commits_of_each_epoch_are_read_back_on_the_stand_in(standin, tmp_path):
+    options = {"cluster": standin.url, "client": "client-go", "readback": 1, "time_limit": 4, "epoch_size": 30}
+    run = Run(tmp_path, "append", **options)
+    assert checkers_pass(run.results), run.results.verdicts
+    details = run.results.details_of("client-anomaly")
+    assert details["acknowledged"] == details["whole"] > 0

@@ -1,0 +1,217 @@
+"""What people see of a drill: no figure says more than the record, and an unknown one never looks like zero."""
+
+from __future__ import annotations
+
+import re
+
+import msgspec
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.op import INVOKE, Op
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.drill.compare import comparison_of
+from quorumquake.harness.drill.failures import TABLE
+from quorumquake.harness.drill.parts import joined
+from quorumquake.harness.drill.result import with_repeats
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.records.drill.table import DRILL_CHECKER, Down, Row, Seconds, Step, Transfers
+from quorumquake.harness.records.results import Results
+from quorumquake.reports.drill.comparison import comparison_text, write_comparison_page
+from quorumquake.reports.drill.figures import bounds, latency, seconds, share
+from quorumquake.reports.drill.page import render_drill
+from quorumquake.reports.drill.result import LimitOutcome
+from quorumquake.reports.drill.screen import drill_screen
+from quorumquake.reports.drill.section import drill_sections
+from quorumquake.reports.figures import plots
+from quorumquake.reports.run.html import render_report
+from tests.harness.drill.cases import repeat
+from tests.reports.drill.made import every_state, failover, result, row, table
+from tests.support.properties import examples
+
+HOSTILE = '"><img src=x onerror=alert(1)>\x1b[2J\n'
+
+
+@pytest.fixture(autouse=True)
+def _without_figures(monkeypatch):
+    monkeypatch.setenv(plots.NO_FIGURES, "1")
+
+
+def cells(screen: str, name: str, below: int = 0) -> list[str]:
+    """Return the cells of a failure's line on the screen, or of a line below it."""
+    lines = screen.splitlines()
+    at = next(number for number, line in enumerate(lines) if line.startswith(name))
+    return re.split(r"\s{2,}", lines[at + below])[1:]
+
+
+def heading(page: str) -> str:
+    return re.findall(r"<h1>(.*?)</h1>", page)[0]
+
+
+@pytest.mark.parametrize(
+    ("least", "most", "text"),
+    [
+        (11.26, 11.34, "11.3 s"),
+        (11.2, 11.6, "11 s"),
+        (14, 20, "17 ±3 s"),
+        (0.2, 0.7, "< 0.7 s"),
+        (0, 0, "< 0.1 s"),
+        (0, 12.2, "< 13 s"),
+        (61.9, None, "> 61 s"),
+    ],
+)
+def test_a_time_has_the_digits_that_its_bounds_support(least, most, text):
+    assert seconds(least, most) == text
+
+
+@settings(max_examples=examples(400))
+@given(st.integers(0, 100_000), st.one_of(st.integers(0, 300), st.integers(0, 30_000)))
+def test_what_a_time_claims_contains_its_bounds(least_ms, width_ms):
+    least, most = least_ms / 1000, (least_ms + width_ms) / 1000
+    text = seconds(least, most)
+    first, *rest = map(float, re.findall(r"[\d.]+", text))
+    unit = rest[0] if rest else 0.1 if "." in text else 1
+    low, high = (0, first) if text.startswith("<") else (first - unit, first + unit)
+    assert low - 1e-6 <= least <= most <= high + 1e-6
+    exact = [float(each) for each in re.findall(r"[\d.]+", bounds(least, most))]
+    assert most <= exact[-1]
+    assert len(exact) == 1 or exact[0] <= least
+
+
+def test_a_small_figure_is_not_rounded_to_nothing_nor_a_large_share_to_all():
+    assert [share(each) for each in (0, 0.0001, 0.123, 0.999, 1)] == ["0 %", "< 0.1 %", "12 %", "> 99 %", "100 %"]
+    assert [latency(each) for each in (0.00001, 0.0084, 0.9999, 12.4)] == ["0.1 ms", "8.4 ms", "1.0 s", "12 s"]
+
+
+def test_the_screen_has_every_state_of_a_row():
+    limit = LimitOutcome("down < 30s", "down", "broken", "disk-hangs had 32 s")
+    screen = drill_screen(result([every_state()], ExitCode.ANOMALY, limits=[limit]))
+    assert max(map(len, screen.splitlines())) <= 80
+    assert all(cells(screen, name) for name in TABLE)
+    assert cells(screen, "baseline") == ["0 %", "11 ms"]
+    assert cells(screen, "store-cut-off")[:3] == ["3 (1,234)", "12 (5)", "13 s"]
+    assert cells(screen, "slow-network")[2] == "none"
+    assert cells(screen, "slow-syncs")[2] == "< 3.2 s"  # so long an outage could have gone unseen
+    assert cells(screen, "starved-cpu*")[2:] == ["unknown", "unknown", "100 %", "unknown", "unknown"]
+    assert cells(screen, "disk-full")[2:4] == ["> 61 s", "none"]
+    assert cells(screen, "pd-dies") == ["unknown: the fault was not verified"]
+    assert cells(screen, "zone-lost") == ["not run: the cluster has no zones"]
+    assert all(words in screen for words in ("10 % idle", "disk-hangs had 32 s", "runs/drill/report.html"))
+
+
+def test_a_sound_drill_fits_one_screen():
+    screen = drill_screen(result([table(*(row(name, failover(11)) for name in TABLE))]))
+    assert len(screen.splitlines()) <= 24
+
+
+def test_repeats_have_a_median_and_a_range_but_no_median_hides_a_loss_or_a_missing_failover():
+    stuck = row(down=Down("until-repair", Seconds(60, 61)), lost=Transfers(2, 70), whole_again=None)
+    drill = result([table(row(down=failover(10))), table(stuck), table(row(down=failover(12)))])
+    screen, page = drill_screen(drill), render_drill(drill)
+    assert re.search(r"store-dies +2 \(70\) +0 +12 s .*\n +10-60\+ s .*\n.*unknown.*whole again", screen)
+    assert "2 acknowledged payments, worth 70" in heading(page)
+    assert "while the fault lasted in 1 of 3 runs" in page
+    assert "longest outage, seed 2" in page
+
+
+def test_remarks_that_differ_only_in_their_numbers_are_shown_once():
+    runs = [table(*(row(name, remarks=[f"Busy for 9{run}% of the time."]) for name in TABLE)) for run in range(8)]
+    drill = result(runs)
+    assert drill_screen(drill).count("Busy for") == 1
+    assert re.findall(r"<li>(Busy.*?)</li>", render_drill(drill)) == [
+        "Busy for 90% of the time. (From one run; 8 of 8 had this.)"
+    ]
+
+
+@pytest.mark.parametrize("second", [None, table(row(lost=None), lost=None)], ids=["no table", "no audit"])
+def test_one_run_without_an_audit_makes_the_loss_unknown(second):
+    drill = result([table(row()), second])
+    assert "unknown whether money was lost" in heading(render_drill(drill))
+    assert re.search(r"store-dies +unknown|not measured in 1 of 2", drill_screen(drill))
+
+
+def test_a_row_that_was_not_measured_shows_none_of_its_figures():
+    unverified = msgspec.structs.replace(row(down=failover(77)), state="unknown", why="the fault was not verified")
+    drill = result([table(unverified)], ExitCode.UNKNOWN)
+    assert not re.search(r"\b77(\.\d)? (s|to)", drill_screen(drill) + render_drill(drill))
+
+
+def test_the_page_begins_with_the_result():
+    sound = [table(row(down=failover(11)), row("disk-hangs", failover(32)))]
+    page = render_drill(result(sound, headline="Valid, if clocks agree"))
+    assert heading(page) == "No acknowledged payment was lost."
+    assert re.search(r'class="lead">[^<]*32 s[^<]*disk hangs', page)
+    assert "Valid, if clocks agree" in page
+    assert heading(render_drill(result(sound, ExitCode.ANOMALY, headline="A stale read"))) == "A stale read"
+
+
+@pytest.mark.parametrize("view", [drill_screen, render_drill])
+def test_a_simulation_says_so(view):
+    assert "simulation" in view(result([table(row())], is_simulated=True))
+    assert "simulation" not in view(result([table(row())]))
+
+
+def test_the_report_of_a_run_has_the_table_only_if_it_was_a_drill():
+    details = {"table": msgspec.to_builtins(every_state())}
+    results = Results(verdicts=[Verdict(DRILL_CHECKER, True, details=details)])
+    page = render_report(
+        results, History.from_ops([Op(0, 0, 0, INVOKE, "read")], PlainEncoder()), sections=drill_sections(results)
+    )
+    assert all(words in page for words in ("worth 1,234", "&gt; 61 s", "the cluster has no zones"))
+    assert drill_sections(Results()) == []
+
+
+def test_a_comparison_shows_both_sides_and_the_judgement(tmp_path):
+    def side(down: float, tick: str):
+        runs = [table(row(down=failover(down + each / 2))) for each in range(8)]
+        return result(runs, settings={"--tick-ms": tick})
+
+    comparison = comparison_of(side(6, "500"), side(14, "1000"), ("a", "b"))
+    text = comparison_text(comparison)
+    assert max(map(len, text.splitlines())) <= 80
+    assert re.search(r" down +8 s +6.0-9.9 s +16 s +14-18 s +worse", text)
+    assert "--tick-ms: 500 to 1000" in text
+    write_comparison_page(comparison, tmp_path / "page.html")
+    assert re.search(r'"A">8 s .*"B">16 s .*worse', (tmp_path / "page.html").read_text())
+
+
+def test_no_text_of_a_record_becomes_markup_or_a_command(tmp_path):
+    measured = row(nodes=[HOSTILE], remarks=[HOSTILE], steps=[Step(HOSTILE, Seconds(1, 2), HOSTILE)])
+    rows = table(measured, Row("pd-dies", "unknown", HOSTILE), remarks=[HOSTILE])
+    texts = dict.fromkeys(("headline", "tested", "page"), HOSTILE) | {"notes": [HOSTILE]}
+    tables = {"facts": {HOSTILE: HOSTILE}, "settings": {HOSTILE: HOSTILE}}
+    limits = [LimitOutcome(HOSTILE, "down", "broken", HOSTILE)]
+    drill = result([rows, rows], ExitCode.ANOMALY, limits=limits, **texts, **tables)
+    runs = [msgspec.structs.replace(each, folder="javascript:x", verdict=HOSTILE) for each in drill.repeats]
+    drill = msgspec.structs.replace(drill, repeats=runs)
+    comparison = comparison_of(drill, result([rows]), (HOSTILE, HOSTILE))
+    write_comparison_page(comparison, tmp_path / "page.html")
+    for page in (render_drill(drill), (tmp_path / "page.html").read_text()):
+        assert "&lt;img" in page
+        assert not re.search(r'<img|\x1b|href="javascript', page)
+    assert "\x1b" not in drill_screen(drill) + comparison_text(comparison)
+
+
+def test_an_outage_that_outlasts_a_short_fault_is_not_said_to_end_with_the_repair():
+    screen = drill_screen(result([table(row(down=Down("until-repair", Seconds(14, 14.4)), lasted=1.0))]))
+    assert "down for 14 s (a store dies), and did not return before the repair after 1 s" in " ".join(screen.split())
+
+
+def test_the_medians_count_only_the_runs_that_measured_a_row():
+    drill = result([table(row())] * 6 + [None] * 2)
+    assert "Medians of 6 runs" in drill_screen(drill)
+    assert "median of 6 runs" in render_drill(drill)
+
+
+def test_the_page_of_a_disaster_says_what_happened():
+    runs = [repeat(row()), repeat(row("majority-lost", lasted=58.3))]
+    planned = result([table(row())], settings={"--short-timers": "yes"})
+    drill = with_repeats(planned, [joined(runs, [("store-dies",), ("majority-lost",)])], [])
+    page = render_drill(drill)
+    assert "repaired after 58 s" not in page
+    assert all(words in page for words in ("lost for good; the recovery", "each failure once", 'href="#table"'))
+    assert "--short-timers" in page.partition('id="table"')[0]
+    assert "--short-timers" in drill_screen(drill)
