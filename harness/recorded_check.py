@@ -1,4 +1,4 @@
-"""The interface of a check with its own record, such as that of the change feed. CONTRIBUTING.md has a recipe.
+"""The interface of a check with its own record, such as that of the change feed. See tests/recipes/.
 
 Such a check is a feature that declares four things: its record, its verdict, what it needs of the servers, and its
 sections of the report. Bug reports, ``shrink``, ``known``, ``compare`` and the searches follow from these.

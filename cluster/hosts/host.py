@@ -1,4 +1,4 @@
-"""A way to reach a node, and what is known about its server. CONTRIBUTING.md shows how to add both."""
+"""A way to reach a node, and what is known about its server. tests/recipes/cluster.md adds both."""
 
 from __future__ import annotations
 

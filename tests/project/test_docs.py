@@ -27,7 +27,6 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history import run_folder
 from quorumquake.harness.records.leaders import LEADERS
 from quorumquake.harness.records.results import Results
-from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run_here
 from quorumquake.harness.run.scenario import read_scenario
@@ -60,11 +59,7 @@ def row_of(text, first):
 
 def command_lines():
     for page in PAGES:
-        section = ""
         for number, raw in enumerate(page.read_text().replace(" \\\n", " ").splitlines(), start=1):
-            section = raw if raw.startswith("## ") else section
-            if page.name == "CONTRIBUTING.md" and section.startswith("## Add"):
-                continue  # tests/project/test_recipes.py runs these, after what they need was added
             if not raw.startswith("    ") or raw.endswith("[options]"):
                 continue  # prose, or a pattern
             line = raw.strip().removeprefix("- ").removeprefix("run: ").removeprefix(".venv/bin/")
@@ -354,6 +349,15 @@ def test_the_time_of_a_simulated_election_agrees_with_the_code():
     assert f"after {shortest_s} s to {2 * shortest_s} s" in page
 
 
-@pytest.mark.parametrize("function", [run_here, record_run])
-def test_the_architecture_shows_the_functions_of_a_run(function):
-    assert inspect.getsource(function) in (ROOT / "ARCHITECTURE.md").read_text()
+def test_the_architecture_shows_the_function_of_a_run():
+    assert inspect.getsource(run_here) in (ROOT / "ARCHITECTURE.md").read_text()
+
+
+@pytest.mark.parametrize(("page", "most_words"), [("ARCHITECTURE.md", 1_500), ("CONTRIBUTING.md", 2_500)])
+def test_a_page_for_developers_is_short_and_its_paths_exist(page, most_words):
+    text = (ROOT / page).read_text()
+    assert len(text.split()) <= most_words
+    paths = re.findall(r"(?<![\w/])(?:harness|workloads|nemesis|checkers|reports|cluster|tests)/[\w/.-]*[\w/]", text)
+    patterns = {re.sub("NAME|PART", "*", path).rstrip("/") for path in paths}
+    assert len(patterns) > 30
+    assert [pattern for pattern in patterns if not any(ROOT.glob(pattern))] == []

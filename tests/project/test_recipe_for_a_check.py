@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.recipes import commands, copy_of_source, follow, lint, python, sections, steps
+from tests.support.recipes import commands, copy_of_source, follow, lint, python, recipe, steps
 
 pytestmark = pytest.mark.long
 
-SECTION = sections()["Add a check with its own record"]
+SECTION = recipe("recorded-check")
 RUN, CHECK, SHRINK = commands(SECTION)
 FINDING = "pd-failover"
 

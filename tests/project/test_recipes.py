@@ -1,4 +1,4 @@
-"""CONTRIBUTING.md followed to the letter, in a copy of the tree: what it says must work as written."""
+"""The recipes, followed to the letter in a copy of the tree: what they say must work as written."""
 
 import pytest
 
@@ -11,8 +11,8 @@ from tests.support.recipes import (
     pytest_commands,
     python,
     quorumquake,
+    recipe,
     results,
-    sections,
     steps,
 )
 
@@ -25,7 +25,7 @@ def tree(tmp_path):
 
 
 def test_the_recipe_for_a_workload_works(tree):
-    section = sections()["Add a workload"]
+    section = recipe("workload")
     follow(tree, section)
     sound, broken = [quorumquake(tree, command) for command in commands(section)]
     assert sound.returncode == 0, sound.stdout + sound.stderr
@@ -42,7 +42,7 @@ def test_the_recipe_for_a_workload_works(tree):
 
 
 def test_the_recipe_for_a_fault_works(tree):
-    section = sections()["Add a fault"]
+    section = recipe("fault")
     follow(tree, section)
     run, plan = [quorumquake(tree, command) for command in commands(section)]
     assert run.returncode == 0, run.stdout + run.stderr
@@ -63,7 +63,7 @@ def test_the_recipe_for_a_fault_works(tree):
 
 def test_the_recipe_for_a_new_effect_takes_four_files_and_passes_the_tests_of_all_faults(tree):
     """``tests/servers/docker/test_recipe_for_an_effect.py`` injects the fault."""
-    section = sections()["Add a fault with a new effect"]
+    section = recipe("effect")
     follow(tree, section)
     files = {name for name, _, _ in steps(section)}
     assert len(files) == 4
@@ -76,7 +76,7 @@ def test_the_recipe_for_a_new_effect_takes_four_files_and_passes_the_tests_of_al
 
 
 def test_the_recipe_for_a_checker_works(tree):
-    section = sections()["Add a checker"]
+    section = recipe("checker")
     follow(tree, section)
     run, check = [quorumquake(tree, command) for command in commands(section)]
     for done in (run, check):
@@ -88,7 +88,7 @@ def test_the_recipe_for_a_checker_works(tree):
 
 
 def test_the_recipe_for_a_planted_bug_works(tree):
-    section = sections()["Add a planted bug"]
+    section = recipe("planted-bug")
     follow(tree, section)
     (command,) = commands(section)
     run = quorumquake(tree, command)
@@ -98,7 +98,7 @@ def test_the_recipe_for_a_planted_bug_works(tree):
 
 
 def test_the_recipe_for_a_sort_of_round_works(tree):
-    section = sections()["Add a sort of round"]
+    section = recipe("round")
     follow(tree, section)
     files = {name for name, _, _ in steps(section)}
     assert len({name for name in files if not name.startswith("tests/")}) == 2

@@ -1,4 +1,4 @@
-"""Follows the recipes of CONTRIBUTING.md in a copy of the source."""
+"""Follows the recipes in tests/recipes/ in a copy of the source."""
 
 import json
 import os
@@ -11,13 +11,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("harness", "workloads", "nemesis", "checkers", "reports", "cluster")
-# A block is meant for the file that was named last before it, in the same section.
+# A `python` block is a new file, and a `diff` block changes one: the file that was named last before the block.
 NAMED = re.compile(r"`([\w./]+\.py)`")
 
 
-def sections():
-    parts = re.split(r"^## ", (ROOT / "CONTRIBUTING.md").read_text(), flags=re.MULTILINE)
-    return {part.partition("\n")[0]: part for part in parts}
+def recipe(name):
+    return (ROOT / "tests/recipes" / f"{name}.md").read_text()
 
 
 def steps(section):

@@ -1,4 +1,4 @@
-"""A way to reach nodes, as CONTRIBUTING.md describes it: each server is a child process in a network namespace."""
+"""A way to reach nodes, as in tests/recipes/cluster.md: each server is a child process in a network namespace."""
 
 from __future__ import annotations
 

@@ -1,16 +1,16 @@
-"""The fault of CONTRIBUTING.md that has a new effect and a new ability, on servers in Docker."""
+"""The fault of tests/recipes/effect.md, which has a new effect and a new ability, on servers in Docker."""
 
 import json
 
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from tests.support.docker.shell import SMALLEST
-from tests.support.recipes import commands, copy_of_source, follow, python, sections
+from tests.support.recipes import commands, copy_of_source, follow, python, recipe
 
 
 def test_the_fault_is_drawn_verified_and_undone_and_the_simulation_refuses_it(shell):
     tree = copy_of_source(shell.folder / "tree")
-    section = sections()["Add a fault with a new effect"]
+    section = recipe("effect")
     follow(tree, section)
     [command] = commands(section)
     done = python(tree, "-m", "quorumquake", *command, *SMALLEST, *shell.images, "--time-limit", "15")
