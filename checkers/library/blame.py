@@ -30,8 +30,8 @@ from quorumquake.harness.records.results import Results
 
 CLIENT_DAMAGE: Final = "client-damage"  # the name of an anomaly that the library can have caused
 EXCUSED: Final = "the client's mistakes can explain its anomalies, which may hide others"
-_SPOILED: Final = "the tap has rejected results by mistake, which can explain the slow recovery"
-_KILLED: Final = "a client ended during a transaction, and what the tap had seen of it is lost"
+_SPOILED: Final = "the client proxy has rejected results by mistake, which can explain the slow recovery"
+_KILLED: Final = "a client ended during a transaction, and what the client proxy had seen of it is lost"
 
 # No write of the workload can cause these.
 _NEVER_OF_CLIENT: Final = frozenset(

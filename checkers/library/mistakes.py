@@ -21,8 +21,8 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.records.library import DRIVER_FAILURE, TAP_FAILURE, UNWATCHED, Mistake
 
 TAP: Final = "relay"  # the verdict on what the tap has seen, by the name that stored results have
-NO_TAP: Final = "aborted reads were not checked, because no tap watched the library"
-_PARTLY_WATCHED: Final = "the tap did not see the requests of some operations"
+NO_TAP: Final = "aborted reads were not checked, because no client proxy watched the library"
+_PARTLY_WATCHED: Final = "the client proxy did not see the requests of some operations"
 
 
 class NotedMistake(NamedTuple):
@@ -115,6 +115,6 @@ def judge_tap(noted: Sequence[NotedMistake], *, has_tap: bool) -> Verdict:
         return Verdict(TAP, valid=True, assumed=[NO_TAP])
     gaps = {mistake.name: mistake.text for _, mistake in reversed(noted) if mistake.name in (UNWATCHED, TAP_FAILURE)}
     if TAP_FAILURE in gaps:
-        note = f"the tap of quorumquake failed, which is no fault of the client or of TiKV: {gaps[TAP_FAILURE]}"
+        note = f"quorumquake's client proxy failed, which is no fault of the client or of TiKV: {gaps[TAP_FAILURE]}"
         return Verdict(TAP, "unknown", note=note, assumed=[_PARTLY_WATCHED])
     return Verdict(TAP, valid=True, note=gaps.get(UNWATCHED, ""), assumed=[_PARTLY_WATCHED] if gaps else [])

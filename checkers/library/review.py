@@ -16,7 +16,7 @@ from quorumquake.harness.records.library import WRONG_RESULT, Mistake, harm_of
 
 ACCUSATIONS: Final = "accusations"  # the name of the verdict
 WITHDRAWN: Final = "withdrawn"  # in its details: their number
-_DISCARDED: Final = "results that the tap had rejected by mistake were not checked"
+_DISCARDED: Final = "results that the client proxy had rejected by mistake were not checked"
 _SHOWN: Final = 200  # characters of a reason
 
 

@@ -26,7 +26,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 TRAFFIC_S: Final = 2.0  # for a client to send something to the nodes
 RELEASE_S: Final = 10.0  # for a busy harness to pass on what it has held
 POLL_S: Final = 0.02
-_NO_TAP: Final = Capability(False, "with this client library it needs the tap of --cluster docker")
+_NO_TAP: Final = Capability(False, "with this client library it needs the client proxy of --cluster docker")
 
 
 def cut_capability(client: Library, proxy: Proxy | None) -> Capability:

@@ -263,5 +263,5 @@ def require_modes(described: Mapping[str, Any], modes: Iterable[str]) -> None:
         option, verb = ("--read-from", "read") if mode in ("follower", "stale", "safe-ts") else ("--commit", "commit")
         raise EnvironmentFailure(
             f"{option} {mode} needs TiKV {release_name(since)} or newer, and {older_store(described, since)}: "
-            f"use a newer TiKV, or another way to {verb}"
+            f"use a newer TiKV, or another {verb} mode"
         )

@@ -252,7 +252,7 @@ class RunOptions:
         False,
         FLAG,
         "Reach compactions, snapshots and garbage collection within minutes: use tiny buffers, long values, and mixed "
-        "ways to lock, commit and read.",
+        "lock, commit and read modes.",
         off=False,
     )
     vary_settings: bool = cluster_option(

@@ -18,7 +18,7 @@ from quorumquake.harness.history.trace_file import FILE_BYTES, Block, append_blo
 
 UPKEEP_S: Final = 2.0
 
-_UNWATCHED: Final = "The trace has only the harness's own requests, because no tap could watch the driver."
+_UNWATCHED: Final = "The trace has only the harness's own requests, because no client proxy could watch the driver."
 _PRUNED: Final = "The requests of older epochs were removed, to limit the size of the trace."
 _DAMAGED: Final = "The last requests of a client were damaged."
 

@@ -20,7 +20,7 @@ _TYPES: Final = {
     "keys": "a list of bin",
     "values": "a list of bin or nil",
     "swapped": "true or false",
-    "committed_by": "a way to commit",
+    "committed_by": "a commit mode",
 }
 _SHOWN_BYTES: Final = 48
 _SHOWN_CHARACTERS: Final = 300

@@ -53,5 +53,5 @@ def _tap_words(results: Results) -> str:
         doubt = " So the origin of an anomaly in the data is undecided: it may be TiKV or the library."
         return f" {upper_first(printable(gaps[0], 300))}.{doubt if results.anomalies() else ''}"
     if any(map(blames_cluster, results.verdicts)) and not _may_be_of_library(results):
-        return " The tap saw no mistake of the library that can explain the anomaly of TiKV."
+        return " The client proxy saw no mistake of the library that can explain the anomaly of TiKV."
     return ""

@@ -198,7 +198,7 @@ def abilities(library: Library) -> dict[str, Capability]:
     """Return whether clients can read from followers, collect garbage and use RawKV."""
     found: dict[str, Capability] = dict.fromkeys((READ_REPLICAS, COLLECT_GARBAGE, RAW_KEYS), Capability(available=True))
     if isinstance(library, LibraryFacts) and not library.allows_garbage_collection:
-        reason = f"the run collects no garbage, because no tap can stop the late requests of {library.title}"
+        reason = f"the run collects no garbage, because no client proxy can stop the late requests of {library.title}"
         found[COLLECT_GARBAGE] = Capability(False, reason)
     if library != DEFAULT:  # the feature ``DriverLimits`` refuses what else a driver lacks
         return found

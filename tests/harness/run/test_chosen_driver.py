@@ -112,7 +112,7 @@ def test_what_cannot_work_is_refused(options, words):
 
 @pytest.mark.parametrize("nemesis", ["requests", "connection-cut"])
 def test_faults_of_the_tap_are_refused_without_it(nemesis):
-    with pytest.raises(EnvironmentFailure, match="needs the tap"):
+    with pytest.raises(EnvironmentFailure, match="needs the client proxy"):
         planned(nemesis=nemesis)
 
 

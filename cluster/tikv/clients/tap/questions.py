@@ -165,7 +165,9 @@ class Tap:
     def note_unwatched(self) -> None:
         """Note that the tap, if the run has one, cannot confirm a result."""
         if self.exists:
-            note_mistake(Mistake(UNWATCHED, "result", "some results could not be compared with what the tap saw"))
+            note_mistake(
+                Mistake(UNWATCHED, "result", "some results could not be compared with what the client proxy saw")
+            )
 
     async def confirm_timestamp(self, ts: int, since: int) -> None:
         """Raise WrongResult if PD has not given this timestamp to the library after the mark ``since``."""

@@ -65,7 +65,7 @@ class WatchedStores(DriverStores):
                 await self.close()  # the driver has the addresses of the old tap
         report = await tap.ask("open", linger_ms=int(SENDING_BOUND_S * 1000))
         if tap.has_failed:
-            raise errors.UnavailableBeforeCommit("the tap of quorumquake has failed")
+            raise errors.UnavailableBeforeCommit("the client proxy of quorumquake has failed")
         return tap, report
 
     def _resolve_lock(self, key: bytes) -> None:
