@@ -102,8 +102,8 @@ nav:
       - reference/requests.md
       - reference/driver-protocol.md
       - reference/raft.md
-      - reference/settling.md
       - reference/stalls.md
+      - reference/stalls-after-faults.md
       - reference/drill.md
       - reference/disasters.md
       - reference/storms.md
