@@ -1,4 +1,4 @@
-"""When each region and PD served the probes. These numbers judge nothing."""
+"""Computes when each region and PD served the probes. These numbers decide no verdict."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Availability:
         self._spans: dict[int, list[tuple[bool, Span]]] = {}  # by region; 0 is PD
 
     def add(self, sweep: Sweep) -> None:
-        """Take the next sweep. A probe that had an outdated route says nothing."""
+        """Add the next sweep. Skip the probes that had an outdated route."""
         for attempt in sweep.attempts:
             if attempt.kind in ("timestamps", "region") and not attempt.mark:
                 spans = self._spans.setdefault(attempt.region, [])

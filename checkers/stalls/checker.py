@@ -1,4 +1,4 @@
-"""The checker ``progress``, which reads ``probes.jsonl``."""
+"""The checker of stalls, which reads ``probes.jsonl``. Stored results name it ``progress``."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ _MOST_VOTERS: Final = 12  # the search for a majority is exponential in them
 _FOREIGN: Final = "the run did not create this cluster, so it knows neither its timers nor all its faults"
 
 
-class ProgressChecker:
+class StallChecker:
     """Reports stalls, and replicas whose records differ."""
 
     name = NAME
@@ -124,17 +124,21 @@ def _with_look(measured: str, look: FirstLook | None) -> dict[str, str]:
 
 
 def _without_repeats(stalls: list[Stall]) -> Iterator[Stall]:
-    """Leave out a stall of the first look if the later probes, which write, prove the stall that explains it."""
-    with_writes = [each for each in stalls if each.proof and each.last.kind not in WITHOUT_WRITE]
+    """Yield the stalls, except each stall of the first look that a later stall of the writing probes explains."""
+    with_writes = [stall for stall in stalls if stall.proof and stall.last.kind not in WITHOUT_WRITE]
     for stall in stalls:
-        later = (each.last for each in with_writes if each.end > stall.end and stall.last.kind in WITHOUT_WRITE)
-        if not any(each.region == stall.last.region or each.kind in ("timestamps", "region") for each in later):
+        later = (other.last for other in with_writes if other.end > stall.end and stall.last.kind in WITHOUT_WRITE)
+        if not any(
+            attempt.region == stall.last.region or attempt.kind in ("timestamps", "region") for attempt in later
+        ):
             yield stall
 
 
 def comparable(comparison: Comparison) -> Iterator[tuple[str, str]]:
     """Yield the pairs of stores whose replicas had the same applied index, before and after their scans."""
-    applied = {store: each.applied for store, each in comparison.replicas.items() if isinstance(each, ReplicaRecords)}
+    applied = {
+        store: records.applied for store, records in comparison.replicas.items() if isinstance(records, ReplicaRecords)
+    }
     return ((a, b) for a, b in itertools.combinations(sorted(applied), 2) if len({*applied[a], *applied[b]}) == 1)
 
 
@@ -144,7 +148,7 @@ def add_difference(found: FoundAnomalies, comparison: Comparison) -> None:
         first, second = (cast("ReplicaRecords", comparison.replicas[store]) for store in (a, b))
         for key in sorted(first.keys | second.keys):
             if first.keys.get(key) != second.keys.get(key):
-                of_a, of_b = (printable(each.keys.get(key, "nothing"), 200) for each in (first, second))
+                of_a, of_b = (printable(records.keys.get(key, "nothing"), 200) for records in (first, second))
                 text = (
                     f"the replicas of region {comparison.region} on {a} and {b} have both applied index "
                     f"{first.applied[0]}, but differ in key {printable(key)} above the safe point "
@@ -160,7 +164,7 @@ def add_difference(found: FoundAnomalies, comparison: Comparison) -> None:
 def _why_implausible(sweep: Sweep, last_end: int) -> str:
     if not last_end <= sweep.start <= sweep.end:  # a repeated line must not count twice
         return "its time goes back"
-    if any(len({node for each in attempt.voters for node in each}) > _MOST_VOTERS for attempt in sweep.attempts):
+    if any(len({node for voters in attempt.voters for node in voters}) > _MOST_VOTERS for attempt in sweep.attempts):
         return f"a region has more than {_MOST_VOTERS} voters"
     return ""
 

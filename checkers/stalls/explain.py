@@ -1,4 +1,4 @@
-"""The sentences about a stall."""
+"""Builds the anomaly of a stall: its name, its facts and its sentences."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def symptom_of(attempt: Attempt) -> str:
 
 
 def name_of(stall: Stall) -> str:
-    """Return the name of its anomaly."""
+    """Return the name of a stall's anomaly."""
     return _NAMES.get(stall.last.kind, f"stalled-{stall.last.kind}")
 
 
@@ -54,10 +54,15 @@ def summary_of(stall: Stall) -> str:
 
 
 def facts_of(stall: Stall) -> Facts:
-    """Return the facts of a proved stall. Its nodes are the stuck one, or else the last asked one and all others."""
+    """Return the facts of a proved stall. The nodes are the stuck server, or else all, with the last asked first."""
     last, replicas = stall.last, (stall.proof and stall.proof.replicas) or {}
-    stuck = (last.name,) if last.kind in OF_ONE_MEMBER else (last.node,) if last.kind == "resolved-ts" else ()
-    applied = {node: each.applied for node, each in replicas.items() if isinstance(each, ReplicaState)}
+    if last.kind in OF_ONE_MEMBER:
+        stuck = (last.name,)
+    elif last.kind == "resolved-ts":
+        stuck = (last.node,)
+    else:
+        stuck = ()
+    applied = {node: state.applied for node, state in replicas.items() if isinstance(state, ReplicaState)}
     is_of_log = last.kind in ("replica", "agreement")
     is_behind = is_of_log and last.name in applied and applied[last.name] < max(applied.values())
     own = Facts(
@@ -80,7 +85,7 @@ def explain(stall: Stall, faults: Sequence[InjectedFault]) -> str:
     proof = stall.proof
     assert proof is not None
     although = f"{proof.node} served direct requests" if proof.kind == "library" else "a majority was healthy"
-    replicas = "; ".join(f"{node}: {_state(each)}" for node, each in sorted((proof.replicas or {}).items()))
+    replicas = "; ".join(f"{node}: {_state(state)}" for node, state in sorted((proof.replicas or {}).items()))
     sentences = [
         f"{summary_of(stall)}, although {although}; the bound is {stall.bound_ns / SECOND:g} s.",
         _cause(stall, faults),
@@ -104,10 +109,10 @@ def describe_unjudged(look: FirstLook) -> str:
 
 
 def _cause(stall: Stall, faults: Sequence[InjectedFault]) -> str:
-    earlier = [each for each in faults if each.error is None and each.start_ns <= stall.start]
+    earlier = [fault for fault in faults if fault.error is None and fault.start_ns <= stall.start]
     if not earlier:
         return "No fault preceded it."
-    fault = max(earlier, key=lambda each: (min(each.end_ns, stall.start), each.start_ns))
+    fault = max(earlier, key=lambda fault: (min(fault.end_ns, stall.start), fault.start_ns))
     name = f"{fault.kind} on {listed(fault.targets)}" if fault.targets else fault.kind
     if fault.end_ns > stall.start:
         return f"It began under the fault {name}, in force since {instant(fault.start_ns)}."

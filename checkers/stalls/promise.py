@@ -1,6 +1,7 @@
 """Decides whether the cluster had to serve a probe that failed.
 
-Our own faults *excuse* a failure, so nothing is judged. A slow machine only raises a *doubt*, so nothing is proved.
+The harness's own faults *excuse* a failure, and the checker ignores it. A slow machine only raises a *doubt*: the time
+of that failure does not count towards the bound.
 """
 
 from __future__ import annotations
@@ -27,8 +28,10 @@ class Circumstances:
         self._sweep = sweep
         self._faults = sweep.conditions
         self._prompt = {node for node, ms in sweep.answers_ms.items() if ms <= PROMPT_MS}
-        self._failing = {each.kind for each in sweep.attempts if each.error}
-        self._pd = next((each.node for each in sweep.attempts if each.kind == "timestamps" and not each.error), "")
+        self._failing = {attempt.kind for attempt in sweep.attempts if attempt.error}
+        self._pd = next(
+            (attempt.node for attempt in sweep.attempts if attempt.kind == "timestamps" and not attempt.error), ""
+        )
 
     def excuses(self, attempt: Attempt) -> bool:
         """Return whether a fault or a lock suspends the promise, or the probe itself was at fault."""
@@ -47,7 +50,7 @@ class Circumstances:
         if attempt.lock == "undecided":
             return "a lock could not be resolved"
         also = {attempt.name} if attempt.kind in OF_ONE_MEMBER else set()
-        slow = min((sorted({*each, *also} - self._prompt) for each in self._majorities(attempt)), key=len)
+        slow = min((sorted({*majority, *also} - self._prompt) for majority in self._majorities(attempt)), key=len)
         return f"{listed(slow)} did not answer other calls promptly" if slow else ""
 
     def doubt_of_replicas(self, attempt: Attempt) -> str:
@@ -55,25 +58,25 @@ class Circumstances:
         if attempt.has_vanished:
             return ""
         states = _states_of(attempt)
-        if not any(len(states.keys() & each) for each in self._majorities(attempt)):
+        if not any(len(states.keys() & majority) for majority in self._majorities(attempt)):
             return "no replica of the majority revealed its state"
-        if attempt.epoch is not None and max(each.epoch for each in states.values()) != attempt.epoch:
+        if attempt.epoch is not None and max(state.epoch for state in states.values()) != attempt.epoch:
             return "PD and the replicas disagree on the region's epoch"
         return ""
 
     def _waits_for_others(self, attempt: Attempt) -> bool:
         if attempt.kind == "safe-ts":  # a region without a leader may hold a write, and so a lock in memory
-            return any(each.kind == "agreement" and each.voters and not each.node for each in self._sweep.attempts)
+            return any(other.kind == "agreement" and other.voters and not other.node for other in self._sweep.attempts)
         if attempt.kind == "library" and "key" in self._failing:
             return True
         return (attempt.kind in _NEED_ALL_REGIONS or attempt.lock == "undecided") and "region" in self._failing
 
     def _majorities(self, attempt: Attempt) -> Iterator[tuple[str, ...]]:
         """Yield each healthy, connected majority that hears no leader outside itself."""
-        voters = sorted({node for each in attempt.voters for node in each})
+        voters = sorted({node for group in attempt.voters for node in group})
         states = _states_of(attempt).values()
-        leaders = {*attempt.leaders, *(each.leader for each in states)} - {""}
-        if any(each.merges_into for each in states):  # it waits for the target, which any of its stores may lead
+        leaders = {*attempt.leaders, *(state.leader for state in states)} - {""}
+        if any(state.merges_into for state in states):  # it waits for the target, which any of its stores may lead
             leaders.update(voters)
         quiet = set(self._faults.gone) - _acting_leaders(attempt)
         healthy = [node for node in voters if self._is_healthy(node)]
@@ -82,7 +85,7 @@ class Circumstances:
         for size in range(1, len(healthy) + 1):
             for nodes in itertools.combinations(healthy, size):
                 if (
-                    all(2 * len({*nodes} & {*each}) > len(each) for each in attempt.voters)
+                    all(2 * len({*nodes} & {*group}) > len(group) for group in attempt.voters)
                     and all(self._are_linked(a, b) for a, b in itertools.combinations(nodes, 2))
                     and all(leader in nodes or self._is_cut_off(leader, nodes) for leader in leaders - quiet)
                     and (attempt.kind not in _NEED_HEALTHY_LEADER or attempt.node in nodes)
@@ -112,9 +115,9 @@ def _acting_leaders(attempt: Attempt) -> set[str]:
     if attempt.kind == "timestamps":  # a member of PD answers from memory, even if its Raft thread hangs
         return set()
     states = _states_of(attempt)
-    newest = max((each.term for each in states.values()), default=0)
-    return {node for node, each in states.items() if each.role == "leader" and each.term == newest}
+    newest = max((state.term for state in states.values()), default=0)
+    return {node for node, state in states.items() if state.role == "leader" and state.term == newest}
 
 
 def _states_of(attempt: Attempt) -> dict[str, ReplicaState]:
-    return {node: each for node, each in (attempt.replicas or {}).items() if isinstance(each, ReplicaState)}
+    return {node: state for node, state in (attempt.replicas or {}).items() if isinstance(state, ReplicaState)}

@@ -1,6 +1,7 @@
 """Judges the operation ``settle``, in which the harness waits for regions and locks to come to rest after the faults.
 
-A lock that stays contradicts a store's answer. Any other obstacle leaves this verdict unknown; ``checkers.progress``
+A lock that survives its resolves is an anomaly, because a store has acknowledged its removal. Any other obstacle leaves
+this verdict unknown; ``checker.py`` decides whether it is a stall.
 decides whether it is a stall.
 """
 
@@ -42,11 +43,11 @@ def had_probes(history: History) -> bool:
 def find_stuck_locks(history: History) -> Iterator[Finding]:
     """Yield a finding for each lock that resolves do not remove. Raise Undecided if anything else has not settled."""
     invocation, completion, result = _read_settle(history)
-    for each in result.survivors:
-        if each.is_stuck:
-            resolves = f"{each.resolves} acknowledged resolves in {each.for_ms / 1000:.0f} s"
-            facts = Facts(stored_keys=(each.lock.key,), transactions=(each.lock.start_ts,))
-            yield "surviving-lock", [completion.index], f"{each.lock} has survived {resolves}", facts
+    for survivor in result.survivors:
+        if survivor.is_stuck:
+            resolves = f"{survivor.resolves} acknowledged resolves in {survivor.for_ms / 1000:.0f} s"
+            facts = Facts(stored_keys=(survivor.lock.key,), transactions=(survivor.lock.start_ts,))
+            yield "surviving-lock", [completion.index], f"{survivor.lock} has survived {resolves}", facts
     if result.unsettled:
         named = result.unsettled[:MOST_NAMED]
         if more := len(result.unsettled) - len(named):

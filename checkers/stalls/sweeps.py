@@ -17,7 +17,7 @@ class Stall:
     """Failed probes of one subject, without progress, an excuse or a change of the faults between them.
 
     Attributes:
-        start, end: of the first and of the last failed sweep.
+        start, end: the start of the first failed sweep, and the end of the last.
         bound_ns: the bound, or the longest deadline of its attempts.
         counted: the ns that count towards the bound. Doubtful time is subtracted, so a machine that is slow half of the
             time proves nothing, and one hiccup hides nothing.
@@ -37,10 +37,10 @@ class Stall:
 
 
 class StallFinder:
-    """Takes the sweeps in order. The prober has one too, to know when the bound has passed.
+    """Finds stalls in the sweeps, which must come in order. The prober also uses it, to know when a bound has passed.
 
     Attributes:
-        current: the failures that go on.
+        current: the stalls whose probes still fail, by subject.
     """
 
     def __init__(self, bound_ns: int) -> None:
@@ -50,8 +50,8 @@ class StallFinder:
         self.current: dict[Subject, Stall] = {}
 
     def add(self, sweep: Sweep) -> None:
-        """Take the next sweep."""
-        attempts = {each.subject: each for each in sweep.attempts}
+        """Add the next sweep: end the stalls that made progress, and start or extend those that failed."""
+        attempts = {attempt.subject: attempt for attempt in sweep.attempts}
         for subject, stall in list(self.current.items()):
             attempt = attempts.get(subject)
             if sweep.conditions != self._conditions:

@@ -11,15 +11,15 @@ from quorumquake.harness.records.stalls.probes import ReplicaState
 
 def leader_of(states: Mapping[str, ReplicaState]) -> str:
     """Return the member that says it leads in the newest term; empty if none does."""
-    newest = max((each.term for each in states.values()), default=0)
-    return next((node for node, each in states.items() if each.role == "leader" and each.term == newest), "")
+    newest = max((state.term for state in states.values()), default=0)
+    return next((node for node, state in states.items() if state.role == "leader" and state.term == newest), "")
 
 
 def may_sleep(states: Mapping[str, ReplicaState], route: Route) -> bool:
     """Return whether hibernation may stop a region's messages. A leader that is awake wakes all its followers."""
     if leader := leader_of(states):
         return states[leader].hibernates
-    return bool(why_outdated(route, states)) or any(each.hibernates for each in states.values())
+    return bool(why_outdated(route, states)) or any(state.hibernates for state in states.values())
 
 
 def why_outdated(route: Route, states: Mapping[str, ReplicaState]) -> str:

@@ -1,4 +1,4 @@
-"""Records how the replicas of each region differ. Below the safe point they may, as each collects garbage alone."""
+"""Records how the replicas of each region differ above the safe point. Below it, each collects garbage by itself."""
 
 from __future__ import annotations
 

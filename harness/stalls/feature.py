@@ -11,7 +11,7 @@ import msgspec
 
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.stalls import settling
-from quorumquake.checkers.stalls.checker import NAME, ProgressChecker
+from quorumquake.checkers.stalls.checker import NAME, StallChecker
 from quorumquake.cluster.api.facilities import facilities_of
 from quorumquake.cluster.api.stalls import Probes
 from quorumquake.harness.config.options import RunSpec
@@ -29,7 +29,7 @@ from quorumquake.harness.recorded_check import RecordedCheck
 from quorumquake.harness.records.results import Results
 from quorumquake.harness.records.stalls.probes import PROBES, Begin, Conditions, End
 from quorumquake.harness.records.stalls.settling import SweptLock
-from quorumquake.harness.stalls.first_look import FirstLooker
+from quorumquake.harness.stalls.first_look import FirstLookProbe
 from quorumquake.harness.stalls.locks import LockProbe
 from quorumquake.harness.stalls.prober import Prober
 from quorumquake.harness.stalls.record import ProbeRecord
@@ -46,10 +46,10 @@ def _watches(spec: RunSpec) -> bool:
 
 
 class Settling(RecordedCheck):
-    """Probes the cluster. ``settle`` follows the final reads, so these still meet what the faults have left.
+    """The check for stalls. ``settle`` follows the final reads, so these reads still meet what the faults have left.
 
-    If the probes themselves fail, the run goes on without them. It is then unknown, unless it has them only because
-    every run on new servers does.
+    If the probes themselves fail, the run goes on without them. The verdict is then unknown, unless only the default
+    for new servers turned the probes on.
     """
 
     record = PROBES
@@ -101,7 +101,7 @@ class Settling(RecordedCheck):
         return is_promised and not self.settings.is_timed
 
     async def before_set_up(self, split_keys: Sequence[bytes]) -> None:
-        """Omit probes that only the default chose if a store is too old: we do not know what its replicas promise."""
+        """Omit the default probes if a store is too old, because the guarantees of its replicas are unknown."""
         from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check loads nothing of TiKV)
 
         if not self.settings.settles and releases.older_store(self.run.cluster.describe(), releases.OLDEST):
@@ -119,7 +119,7 @@ class Settling(RecordedCheck):
                 record((await self._settle(invoked, has_run=False)).replace(time=clock.now()))
 
     def _prepare(self) -> bool:
-        """Return whether probes are possible."""
+        """Initialise the state of the probes. Return False, with a warning, if Go is missing."""
         if not self.spec.simulated:
             from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415 (a check loads no client)
 
@@ -167,7 +167,7 @@ class Settling(RecordedCheck):
             return simulated()
         from quorumquake.harness.workers.own_client import own_probes  # noqa: PLC0415 (a check loads no client)
 
-        end = self._prefix and self._prefix[:-1] + b"0"  # "0" follows "/"
+        end = self._prefix[:-1] + b"0" if self._prefix else b""  # "0" follows "/"
         return await stack.enter_async_context(own_probes(self.run, keys=(self._prefix, end)))
 
     @contextlib.contextmanager
@@ -222,7 +222,7 @@ class Settling(RecordedCheck):
                 if self._prober is not None:
                     if has_run and self._looks_first:
                         await self._prober.probes.cancel_orders()
-                        await FirstLooker(self._prober, self.spec.time_limit_ns // MILLISECOND).look(PATIENCE)
+                        await FirstLookProbe(self._prober, self.spec.time_limit_ns // MILLISECOND).look(PATIENCE)
                     locks = await self._open_locks(stack)
                     result = await settle(self._prober, locks, self._keys.keys(), self._safe_point, self._end_key())
                     return op.replace(value=msgspec.to_builtins(result))
@@ -230,7 +230,7 @@ class Settling(RecordedCheck):
 
     def _down_for_good(self) -> list[str]:
         exits = read_exits(self.run.folder.exits) if self.run.folder else None
-        return [each.node for each in exits or () if each.restarted is None]
+        return [server_exit.node for server_exit in exits or () if server_exit.restarted is None]
 
     def _end_key(self) -> bytes:
         from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (a check loads no client)
@@ -253,7 +253,7 @@ class Settling(RecordedCheck):
         # The runs of earlier versions have no probes.
         folder = case.folder
         if _watches(self.spec) or (folder and (PROBES.path(folder).exists() or settling.had_probes(case.history))):
-            own.append(ProgressChecker(PROBES.read(folder, case.history.attachments)))
+            own.append(StallChecker(PROBES.read(folder, case.history.attachments)))
         if SETTLE in case.history.f_names:
             own.append(Invariant(settling.NAME, settling.find_stuck_locks, settling.describe_settling))
         return own
@@ -264,7 +264,9 @@ class Settling(RecordedCheck):
             return results
         if failure := next((op.error for op in case.history.nemesis_ops() if op.f == SETTLE and op.error), None):
             own = (NAME, settling.NAME)
-            results.verdicts = [each for each in results.verdicts if each.checker not in own or each.valid is False]
+            results.verdicts = [
+                verdict for verdict in results.verdicts if verdict.checker not in own or verdict.valid is False
+            ]
             results.warnings.append(f"the run had no check for stalls, because {failure}")
         return results
 

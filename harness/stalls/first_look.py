@@ -1,4 +1,4 @@
-"""Asks every replica, and PD, before the probes write.
+"""The first look: checks every replica, and PD, before any probe writes.
 
 A write renews the index that a safe timestamp waits for, and wakes a hibernating region. A read can wake it too. So a
 region first gets only questions that its stores answer from memory, and gets reads once its replicas agree.
@@ -34,7 +34,7 @@ class _Goal:
     index: int
 
 
-class FirstLooker:
+class FirstLookProbe:
     """Follows the regions that PD lists at the start, until each has passed, has stalled or cannot be judged.
 
     Args:
@@ -58,14 +58,14 @@ class FirstLooker:
         while True:
             attempts = await prober.sweep(self._probe, self._probe_members)
             sweeps += 1
-            failed = [each for each in attempts if each.error and not each.is_late]
-            stalls = [stall for each in failed if (stall := prober.stalls.current.get(each.subject))]
-            longest_ns = max((each.bound_ns for each in stalls if each.proof is None), default=0)
+            failed = [attempt for attempt in attempts if attempt.error and not attempt.is_late]
+            stalls = [stall for attempt in failed if (stall := prober.stalls.current.get(attempt.subject))]
+            longest_ns = max((stall.bound_ns for stall in stalls if stall.proof is None), default=0)
             may_pass = sweeps < _GRACE and any(map(self._may_pass_soon, failed))
             if not may_pass and prober.clock.now() - start >= patience * longest_ns:
                 break
         await prober.forget_requests()
-        unjudged = self._skipped | {each.subject: self._why_unjudged(each) for each in failed}
+        unjudged = self._skipped | {attempt.subject: self._why_unjudged(attempt) for attempt in failed}
         passed = Counter(kind for kind, _, _ in self._passed - unjudged.keys())
         reasons = Counter(f"{_NAMES[kind]} ({why})" for (kind, _, _), why in sorted(unjudged.items()) if why)
         prober.record.add(FirstLook(start, prober.clock.now(), dict(sorted(passed.items())), dict(reasons)))
@@ -74,7 +74,7 @@ class FirstLooker:
         return attempt.kind != "safe-ts" or 3 * self._timers.resolved_ms * MILLISECOND <= _GRACE * SWEEP_NS
 
     def _why_unjudged(self, attempt: Attempt) -> str:
-        """Return why a failure at the end of the look has no verdict; empty if it has."""
+        """Return why a failure at the end of the first look has no verdict; empty if it has one."""
         if (stall := self._prober.stalls.current.get(attempt.subject)) and stall.proof:
             return ""
         if attempt.deadline_ms > self._run_ms:
@@ -82,7 +82,7 @@ class FirstLooker:
         return "no steady failure up to the deadline" if attempt.voters else attempt.error
 
     def _judged(self, attempt: Attempt, deadline_ms: int) -> Attempt:
-        """Return the attempt with its deadline. It promises nothing if that exceeds the run."""
+        """Note whether the attempt passed. A failure gets its deadline, and no voters if that exceeds the run."""
         if not attempt.error or attempt.is_late:
             self._passed.add(attempt.subject)
             return attempt if attempt.error else Attempt(*attempt.subject, attempt.node)
@@ -105,7 +105,7 @@ class FirstLooker:
         probes = self._prober.probes
         members = await probes.members()
         answers = dict(zip(members, await all_of(map(probes.member_state, members)), strict=True))
-        states = {member: each for member, each in answers.items() if isinstance(each, ReplicaState)}
+        states = {member: answer for member, answer in answers.items() if isinstance(answer, ReplicaState)}
         leader = agreement.leader_of(states)
         attempts: list[Attempt] = []
         for member in members:
@@ -120,24 +120,24 @@ class FirstLooker:
     # Regions.
 
     async def _probe(self, route: Route) -> list[Attempt]:
-        if self._open is None:  # PD's own merges and splits must not prolong the look
-            self._open = {each.id for each in self._prober.routes}
+        if self._open is None:  # PD's own merges and splits must not prolong the first look
+            self._open = {region.id for region in self._prober.routes}
             self._present = self._prober.ts
         if route.id not in self._open:
             return []
         attempts = await self._probe_region(route)
-        if all(each.is_late or not each.error for each in attempts):
+        if all(attempt.is_late or not attempt.error for attempt in attempts):
             self._open.discard(route.id)
         return attempts
 
     async def _probe_region(self, route: Route) -> list[Attempt]:
         answers = await self._prober.replicas(route)
-        failures = {each.outcome for each in answers.values() if isinstance(each, Answer)} - {"not-leader"}
+        failures = {answer.outcome for answer in answers.values() if isinstance(answer, Answer)} - {"not-leader"}
         if "unsupported" in failures:
             return self._skip("agreement", route.id, "", _NO_STATE)
         if failures:
             return [Attempt("agreement", route.id, error=_NO_STATE)]
-        states = {store: each for store, each in answers.items() if isinstance(each, ReplicaState)}
+        states = {store: answer for store, answer in answers.items() if isinstance(answer, ReplicaState)}
         leader = agreement.leader_of(states)
         sleep_ms = self._timers.sleep_ms if agreement.may_sleep(states, route) else 0
 
@@ -147,8 +147,10 @@ class FirstLooker:
         of_pd = [self._judged(view, self._timers.route_ms + sleep_ms)] if leader or outdated else []
         if outdated:
             return of_pd
-        of_replicas = [self._judged(each, self._timers.bound_ms + sleep_ms) for each in self._compare(route, states)]
-        if any(each.error for each in of_replicas):
+        of_replicas = [
+            self._judged(attempt, self._timers.bound_ms + sleep_ms) for attempt in self._compare(route, states)
+        ]
+        if any(attempt.error for attempt in of_replicas):
             return [*of_pd, *of_replicas]
         readers = [store for store in route.peers if store not in route.witnesses]
         safe = await self._probe_safe_timestamps(route, leader, readers)
@@ -161,7 +163,7 @@ class FirstLooker:
             return [_attempt(("agreement", route.id, min(route.peers)), route, "", "no replica leads")]
         goal = self._goal(route.id, states[leader])
         errors = {store: agreement.why_replica_differs(route, states, store, goal) for store in route.peers}
-        applied = {store: each.applied for store, each in states.items()}
+        applied = {store: state.applied for store, state in states.items()}
         return [
             _attempt(("agreement", route.id, store), route, leader, error, applied.get(store, 0))
             for store, error in errors.items()
@@ -182,7 +184,7 @@ class FirstLooker:
         attempts: list[Attempt] = []
         for group in ([leader], stores):
             asked = (self._probe_safe_ts(route, leader, store) for store in self._left("safe-ts", route, group))
-            attempts += [attempt for each in await all_of(asked) for attempt in each]
+            attempts += [attempt for of_store in await all_of(asked) for attempt in of_store]
             if ("safe-ts", route.id, leader) not in self._passed:
                 break
         return attempts

@@ -30,16 +30,22 @@ class LockProbe:
         return [SurvivingLock(lock, len(at), round((at[-1] - at[0]) * 1000)) for lock, at in self._survived_at.items()]
 
     async def look(self) -> list[str]:
-        """Sweep once, and return half a sentence for each expired lock that is neither gone nor certainly stuck."""
+        """Resolve once, and return a phrase for each expired lock that is neither gone nor certainly stuck."""
         try:
             swept = await self._sweep()
         except StoreError as error:
             return [f"the locks cannot be scanned ({error})"]
         now = asyncio.get_running_loop().time()
-        self.resolved.update(each.lock for each in swept if each.outcome == "gone")
-        self.alive = sum(each.outcome == "alive" for each in swept)
+        self.resolved.update(result.lock for result in swept if result.outcome == "gone")
+        self.alive = sum(result.outcome == "alive" for result in swept)
         self._survived_at = {
-            each.lock: [*self._survived_at.get(each.lock, ()), now] for each in swept if each.outcome == "survived"
+            result.lock: [*self._survived_at.get(result.lock, ()), now]
+            for result in swept
+            if result.outcome == "survived"
         }
-        failed = [f"{each.lock} cannot be resolved ({each.error})" for each in swept if each.outcome == "failed"]
-        return failed + [f"{each.lock} is there after a resolve" for each in self.survivors() if not each.is_stuck]
+        failed = [
+            f"{result.lock} cannot be resolved ({result.error})" for result in swept if result.outcome == "failed"
+        ]
+        return failed + [
+            f"{survivor.lock} is there after a resolve" for survivor in self.survivors() if not survivor.is_stuck
+        ]

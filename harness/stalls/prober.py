@@ -81,7 +81,7 @@ class Prober:
             attempts = [await self._probe_pd(members)]
             if not attempts[0].error:
                 await self.load_routes()
-                attempts += itertools.chain(*await all_of(self._probe(each, probe_region) for each in self.routes))
+                attempts += itertools.chain(*await all_of(self._probe(route, probe_region) for route in self.routes))
                 attempts += await probe_members() if probe_members else []
             answers_ms = {node: ms for node, ms in zip(nodes, await pings, strict=True) if ms is not None}
             before_sync = self.clock.now()
@@ -121,8 +121,11 @@ class Prober:
     async def _probe_pd(self, members: Sequence[str]) -> Attempt:
         """Ask the last leader, and then all other members."""
         errors: dict[str, str] = {}
-        for group in ([each for each in members if each == self._pd], [each for each in members if each != self._pd]):
-            asked = (self._deadlines.ask(_TIMESTAMPS, self.probes.timestamp(each, self._limit_s)) for each in group)
+        for group in (
+            [member for member in members if member == self._pd],
+            [member for member in members if member != self._pd],
+        ):
+            asked = (self._deadlines.ask(_TIMESTAMPS, self.probes.timestamp(member, self._limit_s)) for member in group)
             for member, answer in zip(group, await all_of(asked), strict=True):
                 errors[member] = await self._why_not_current(member, answer)
                 if not errors[member]:
@@ -130,7 +133,9 @@ class Prober:
                     self.ts = answer.ts
                     return Attempt("timestamps", node=member)
         states = dict(zip(members, await all_of(map(self.probes.member_state, members)), strict=True))
-        node = min(errors, key=lambda each: (not errors[each].startswith(_STANDS_STILL), not _leads(states[each])))
+        node = min(
+            errors, key=lambda member: (not errors[member].startswith(_STANDS_STILL), not _leads(states[member]))
+        )
         return Attempt(
             "timestamps",
             node=node,
@@ -160,17 +165,17 @@ class Prober:
             attempts = await self._probe_with_leader_state(route, probe_region)
         else:
             attempts = await probe_region(route)
-        overdue = {each.subject for each in attempts if each.error and self.stalls.is_overdue(each.subject)}
+        overdue = {attempt.subject for attempt in attempts if attempt.error and self.stalls.is_overdue(attempt.subject)}
         if not overdue:
             return attempts
         states = await self.replicas(route)
-        replicas = {store: each.error if isinstance(each, Answer) else each for store, each in states.items()}
+        replicas = {store: state.error if isinstance(state, Answer) else state for store, state in states.items()}
         evidence = {"replicas": replicas, "has_vanished": await self._has_vanished(route, states.values())}
-        return [replace(each, **evidence) if each.subject in overdue else each for each in attempts]
+        return [replace(attempt, **evidence) if attempt.subject in overdue else attempt for attempt in attempts]
 
     async def _has_vanished(self, route: Route, states: Iterable[ReplicaState | Answer]) -> bool:
         """Return whether no store has a region that PD still lists. Our last routes may be from before its merge."""
-        if not all(isinstance(each, Answer) and each.outcome == "not-leader" for each in states):
+        if not all(isinstance(state, Answer) and state.outcome == "not-leader" for state in states):
             return False
         routes = await self.probes.routes(self._pd)
         return not isinstance(routes, str) and route in routes
@@ -180,8 +185,11 @@ class Prober:
         asked = asyncio.create_task(self.probes.replica(route, route.leader))
         try:
             attempts = await probe_region(route)
-            if any(each.error for each in attempts) and isinstance(state := await asked, ReplicaState):
-                return [replace(each, replicas={route.leader: state}) if each.error else each for each in attempts]
+            if any(attempt.error for attempt in attempts) and isinstance(state := await asked, ReplicaState):
+                return [
+                    replace(attempt, replicas={route.leader: state}) if attempt.error else attempt
+                    for attempt in attempts
+                ]
             return attempts
         finally:
             asked.cancel()
@@ -190,7 +198,7 @@ class Prober:
     # Single probes.
 
     async def replicas(self, route: Route) -> dict[str, ReplicaState | Answer]:
-        """Return what each replica of a region says of itself."""
+        """Return the state that each replica of a region reports."""
         states = await all_of(self.probes.replica(route, store) for store in route.peers)
         return dict(zip(route.peers, states, strict=True))
 
@@ -209,7 +217,7 @@ class Prober:
         return self.attempt(subject, route, reply)
 
     def _new_key(self, route: Route) -> bytes | None:
-        """Each attempt has a new key, because a failed one can leave a lock."""
+        """Return a new key in the region, or None. A failed attempt can leave a lock, so no key is used twice."""
         key = max(route.start, self._prefix) + b"\0probe-%d" % next(self._numbers)
         return key if route.contains(key) and key.startswith(self._prefix) else None
 
@@ -235,7 +243,7 @@ class Prober:
         return replace(attempt, mark=answer.lock.start_ts, lock=await self.probes.resolve(answer.lock))
 
     async def resolved_ts(self, route: Route, leader: str, *, resolves: bool) -> Attempt | None:
-        """Return whether a region's resolved timestamp has advanced since the last call; None if there is none."""
+        """Probe whether a region's resolved timestamp has advanced since the last call; None if it has none."""
         begin = self.record.begin
         if not begin.timers.resolved_ms or not begin.knows_faults:
             return None
@@ -284,7 +292,7 @@ class Prober:
 
 
 def key_name(key: bytes) -> str:
-    """Return a key as the record has it."""
+    """Return a key as the text that the record uses."""
     return repr(key)[2:-1]
 
 

@@ -9,7 +9,7 @@ from quorumquake.harness.records.stalls.probes import Begin, Entry
 
 
 class ProbeRecord:
-    """The record, which starts with ``begin``. It ``syncs`` on a real cluster. All methods raise OSError."""
+    """Appends entries, beginning with ``begin``. ``syncs`` is true on a real cluster. All methods raise OSError."""
 
     def __init__(self, begin: Begin, writer: Writer[Entry], *, syncs: bool) -> None:
         self.begin = begin

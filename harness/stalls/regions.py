@@ -40,7 +40,7 @@ class RegionProbe:
 
     Attributes:
         led: the regions and stores of the replicas that have served as leaders.
-        waits_only_for_locks: whether the last look met no other obstacle.
+        waits_only_for_locks: whether the last sweep met no other obstacle.
     """
 
     def __init__(self, prober: Prober, keys: Sequence[bytes], end_key: bytes = b"") -> None:
@@ -55,23 +55,23 @@ class RegionProbe:
     def settled(self) -> list[int]:
         """Return for each current region that has settled how many of its replicas are known to have caught up."""
         visits = [self._visits[route.id, route.epoch[0]] for route in self._prober.routes]
-        return [sum(kind == "replica" for kind, _, _ in each.passed) for each in visits if each.is_complete]
+        return [sum(kind == "replica" for kind, _, _ in visit.passed) for visit in visits if visit.is_complete]
 
     async def look(self) -> list[str]:
         """Probe the regions that have not settled yet, and return half a sentence for each obstacle."""
         attempts = await self._prober.sweep(self._probe)
-        failed = [each for each in attempts if not _has_passed(each)]
-        self.waits_only_for_locks = all(each.lock for each in failed)
-        obstacles = [f"{symptom_of(each)} ({each.error})" for each in failed]
+        failed = [attempt for attempt in attempts if not _has_passed(attempt)]
+        self.waits_only_for_locks = all(attempt.lock for attempt in failed)
+        obstacles = [f"{symptom_of(attempt)} ({attempt.error})" for attempt in failed]
         routes = self._prober.routes
-        if not routes or [b"", *(each.end for each in routes)] != [*(each.start for each in routes), self._end_key]:
+        if not routes or [b"", *(route.end for route in routes)] != [*(route.start for route in routes), self._end_key]:
             obstacles.append("PD's regions do not cover all keys")
         return obstacles
 
     async def move_leaders(self) -> bool:
         """Ask the next voter of each region to lead, and return whether there was one.
 
-        Later looks follow the actual leader, so a transfer that is refused or undone is no obstacle.
+        Later sweeps follow the actual leader, so a transfer that is refused or undone is no obstacle.
         """
         prober = self._prober
         await prober.forget_requests()  # a late answer of one leader says nothing about the next
@@ -88,7 +88,7 @@ class RegionProbe:
                     self._visits.pop((route.id, route.epoch[0]), None)
                     break
         deadline = prober.clock.now() + TRANSFER_NS
-        while any(heirs.get(each.id, each.leader) != each.leader for each in prober.routes):
+        while any(heirs.get(route.id, route.leader) != route.leader for route in prober.routes):
             if prober.clock.now() >= deadline:
                 await prober.probes.cancel_orders()
                 break
@@ -111,14 +111,14 @@ class RegionProbe:
         if ("resolved-ts", route.id, "") not in visit.passed:
             probes.append(prober.resolved_ts(route, leader, resolves=True))
         attempts = [write, *filter(None, await all_of(probes)), *await self._probe_replicas(route, leader, visit)]
-        visit.passed.update(each.subject for each in attempts if _has_passed(each))
+        visit.passed.update(attempt.subject for attempt in attempts if _has_passed(attempt))
         visit.is_complete = all(map(_has_passed, attempts))
         if visit.is_complete:
             self.led.add((route.id, leader))
         return attempts
 
     async def _probe_replicas(self, route: Route, leader: str, visit: _Visit) -> list[Attempt]:
-        """Return whether each replica has applied this visit's first write, and serves a read; nothing if unknown."""
+        """Probe whether each replica has applied this visit's first write, and serves a read; empty if unsupported."""
         if all(("replica", route.id, store) in visit.passed for store in route.peers):
             return []
         states = await self._prober.replicas(route)
@@ -129,7 +129,7 @@ class RegionProbe:
             error = of_leader.error if isinstance(of_leader, Answer) else "it has another epoch than PD knows"
             return [Attempt("replica", route.id, leader, leader, error)]
         visit.target = visit.target or of_leader.committed
-        return await all_of(self._probe_replica(route, leader, *each, visit.target) for each in states.items())
+        return await all_of(self._probe_replica(route, leader, *replica, visit.target) for replica in states.items())
 
     async def _probe_replica(
         self, route: Route, leader: str, store: str, state: ReplicaState | Answer, target: int
@@ -144,5 +144,8 @@ class RegionProbe:
 
 
 def _has_passed(attempt: Attempt) -> bool:
-    """The wait does not go on for a lock to expire: after a clock fault, PD's time can stand still for minutes."""
+    """Return whether a probe needs no retry.
+
+    A live lock is no obstacle: after a clock fault, PD's time can stand still for minutes, and no lock expires.
+    """
     return not attempt.error or attempt.lock == "alive" or (attempt.is_late and attempt.kind != "timestamps")

@@ -115,7 +115,7 @@ class Router:
                 leaders.add(store)
                 if not tries_all:
                     break
-        store, answer = min(answers, key=lambda each: _sends_elsewhere(each[1]))
+        store, answer = min(answers, key=lambda pair: _sends_elsewhere(pair[1]))
         return Reply(store, answer, tuple(sorted(leaders - {""})))
 
 

@@ -24,13 +24,16 @@ _LAST_TRIES_NS: Final = 10 * SECOND  # after the bound, in which a request to an
 
 
 async def wait_until_settled(
-    look: Callable[[], Awaitable[list[str]]], patience_s: float, is_hopeless: Callable[[], bool] = bool
+    find_obstacles: Callable[[], Awaitable[list[str]]], patience_s: float, is_hopeless: Callable[[], bool] = bool
 ) -> list[str]:
-    """Wait until ``look`` finds no obstacle, or their number has not fallen for ``patience_s``. Return those left."""
+    """Call ``find_obstacles`` until it finds none, or their number has not fallen for ``patience_s``.
+
+    Return the obstacles that are left.
+    """
     clock = asyncio.get_running_loop()
     fewest = math.inf
     deadline = math.inf
-    while (obstacles := await look()) and not is_hopeless():
+    while (obstacles := await find_obstacles()) and not is_hopeless():
         if len(obstacles) < fewest:
             fewest = len(obstacles)
             deadline = clock.time() + patience_s
@@ -46,17 +49,17 @@ async def settle(
     regions = RegionProbe(prober, keys, end_key)
     patience_s = PATIENCE * prober.bound_ns / SECOND
 
-    async def look_at_all() -> list[str]:
+    async def find_all_obstacles() -> list[str]:
         obstacles = await regions.look()
         # client-go's scan of the locks would wake the followers of a region that does not serve.
         return obstacles + await locks.look() if regions.waits_only_for_locks else obstacles
 
     def has_stalled() -> bool:
-        stalls = [each for each in prober.stalls.current.values() if each.last.kind not in WITHOUT_WRITE]
-        return any(each.proof and each.counted >= prober.bound_ns + _LAST_TRIES_NS for each in stalls)
+        stalls = [stall for stall in prober.stalls.current.values() if stall.last.kind not in WITHOUT_WRITE]
+        return any(stall.proof and stall.counted >= prober.bound_ns + _LAST_TRIES_NS for stall in stalls)
 
-    await prober.probes.cancel_orders()  # PD would go on with those of the last faults
-    unsettled = await wait_until_settled(look_at_all, patience_s, has_stalled)
+    await prober.probes.cancel_orders()  # PD would go on with the orders of the last faults
+    unsettled = await wait_until_settled(find_all_obstacles, patience_s, has_stalled)
     for _ in range(max((len(route.voters[0]) for route in prober.routes), default=0) - 1):
         if unsettled or not await regions.move_leaders():
             break

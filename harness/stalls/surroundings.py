@@ -14,7 +14,7 @@ from quorumquake.harness.records.stalls.probes import Conditions
 from quorumquake.nemesis.active_faults import ActiveFault
 from quorumquake.workloads.parts.registry import traits_of
 
-MOST_KEYS: Final = 64  # of each sort: the workload's first ones, those that it wrote last, and those that fail
+MOST_KEYS: Final = 64  # in each group: the workload's first ones, those that it wrote last, and those that fail
 _NO_ANSWER: Final = ("timeout", "unavailable", "undetermined", "lock-timeout")
 
 
@@ -26,7 +26,7 @@ class FaultWatch:
         self._seen: set[str] = set()
 
     def observe(self, op: Op) -> None:
-        """Take an invocation or a completion of the nemesis."""
+        """Track an invocation or a completion of the nemesis."""
         if op.f not in REQUESTS:
             self._under_way ^= {(op.f, repr(op.value.get("id")) if isinstance(op.value, dict) else "")}
             self._seen.add(op.f)
@@ -79,7 +79,7 @@ class KeyWatch:
         self.last_op = 0
 
     def observe(self, op: Op) -> None:
-        """Take an invocation or a completion of a client."""
+        """Track an invocation or a completion of a client."""
         self.last_op = op.time
         if op.type == INVOKE:
             self._invoked[op.process] = op.time
@@ -99,7 +99,9 @@ class KeyWatch:
 
     def failing_for(self, bound_ns: int) -> dict[bytes, FailingKey]:
         """Return the keys whose writes have failed for at least this long."""
-        return {key: each for key, each in self._failing.items() if each.invoked[-1] - each.since >= bound_ns}
+        return {
+            key: failing for key, failing in self._failing.items() if failing.invoked[-1] - failing.since >= bound_ns
+        }
 
     def keys(self) -> list[bytes]:
         """Return the keys to lock after the final reads."""

@@ -1,4 +1,4 @@
-"""The probes beside the workload."""
+"""Chooses the probes that run beside the workload."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Watch:
     """Decides what to probe while the clients work.
 
     Args:
-        prefix: that of the workload's keys.
+        prefix: the prefix of the workload's keys.
         lone_key: a key whose region must get no other writes.
         is_under_fault: returns whether a fault is in force. Until then, idle regions may hibernate.
     """
@@ -47,8 +47,8 @@ class Watch:
             return [write]
         self._failing.discard(route.id)
         resolved = await prober.resolved_ts(route, write.node, resolves=False)
-        keys = [each for each in self._keys.failing_for(prober.bound_ns).items() if route.contains(each[0])]
-        of_keys = await all_of(self._probe_key(route, write.node, *each) for each in keys)
+        keys = [pair for pair in self._keys.failing_for(prober.bound_ns).items() if route.contains(pair[0])]
+        of_keys = await all_of(self._probe_key(route, write.node, *pair) for pair in keys)
         return [write, *filter(None, [resolved]), *(attempt for attempts in of_keys for attempt in attempts)]
 
     def _may_touch(self, route: Route) -> bool:

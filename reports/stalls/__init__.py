@@ -1,1 +1,1 @@
-"""What reports say about stalls, and about the probes that detect them."""
+"""What reports say about stalls. Start at ``section.py`` for the figure, and at ``story.py`` for an anomaly."""

@@ -59,7 +59,7 @@ def region_repeats(logs: NodeLogs | None, anomaly: Anomaly, region: int, store: 
 def warning_repeats(
     logs: NodeLogs | None, anomaly: Anomaly, *, nodes: Collection[str] = (), about: str = ""
 ) -> list[Repeat]:
-    """Return the repeated warnings and errors that are of no region.
+    """Return the repeated warnings and errors that name no region.
 
     ``nodes`` limits them to these servers, and ``about`` to the lines that match this pattern.
     """
@@ -73,12 +73,12 @@ def warning_repeats(
 
 def add_repeats(story: Story, repeats: Iterable[Repeat], where: str = "") -> None:
     """Add a sentence, a step, and the first and the last line of each repeated message."""
-    for each in repeats:
-        first, last = each.lines[0], each.lines[-1]
-        what = f"logged {each.quote}, {len(each.lines):,} times until {instant(last.time)}"
-        story.observed.append(each.sentence())
-        story.steps.append(Step(first.time, each.node, what, where, is_from_log=True))
-        texts = {line.text[: SEARCHED_TEXT - 1] for line in each.lines}
+    for repeat in repeats:
+        first, last = repeat.lines[0], repeat.lines[-1]
+        what = f"logged {repeat.quote}, {len(repeat.lines):,} times until {instant(last.time)}"
+        story.observed.append(repeat.sentence())
+        story.steps.append(Step(first.time, repeat.node, what, where, is_from_log=True))
+        texts = {line.text[: SEARCHED_TEXT - 1] for line in repeat.lines}
         story.logs = [line for line in story.logs if line.text[: SEARCHED_TEXT - 1] not in texts]
         story.logs += [StoryLine(line.time, line.node, printable(line.text, SEARCHED_TEXT)) for line in (first, last)]
     story.steps.sort(key=lambda step: step.time)
@@ -86,7 +86,7 @@ def add_repeats(story: Story, repeats: Iterable[Repeat], where: str = "") -> Non
 
 
 def _repeats(lines: Iterable[StoryLine], anomaly: Anomaly, region: int | None, store: str) -> list[Repeat]:
-    """Return the most telling messages that went on into the stall; each for only one server."""
+    """Return the highest-ranked messages that servers repeated during the stall. Each is quoted for one server only."""
     alike: dict[tuple[str, str], list[StoryLine]] = defaultdict(list)
     for line in lines:
         if (message := _MESSAGE.search(line.text)) and not message[1].startswith("execute "):  # that is progress
@@ -102,7 +102,7 @@ def _repeats(lines: Iterable[StoryLine], anomaly: Anomaly, region: int | None, s
         return repeat.node != store, repeat.other is None, not is_warning, -len(repeat.lines)
 
     best: dict[str, Repeat] = {}
-    for message, repeat in sorted(found, key=lambda each: rank(each[1])):
+    for message, repeat in sorted(found, key=lambda pair: rank(pair[1])):
         best.setdefault(message, repeat)
     return list(best.values())[:_QUOTED]
 
@@ -117,4 +117,4 @@ def _quote(text: str) -> str:
 
 def _other_region(text: str, own: int | None) -> int | None:
     named = (int(field or words) for field, words in _NAMED.findall(text))
-    return next((each for each in named if each and each != own), None)
+    return next((region for region in named if region and region != own), None)

@@ -52,5 +52,5 @@ def _figure(rows: Sequence[Mapping[str, Any]], faults: Sequence[InjectedFault]) 
                 axes[-1].broken_barh(bars, (place - height / 2, height), facecolor=colour, linewidth=0)
         plots.share_time(axes, faults, end, shade=axes[-1:])
 
-    heights = [plots.ROW * len(each) for each in (kinds, rows) if each]
+    heights = [plots.ROW * len(panel) for panel in (kinds, rows) if panel]
     return plots.figure_of("probes", "Faults, and when each region served, over the time of the run", heights, draw)

@@ -99,7 +99,7 @@ def _add_events(story: Story, lines: Sequence[StoryLine], region: int) -> None:
 
 
 def _events(lines: Sequence[StoryLine]) -> Iterator[tuple[int, str, str]]:
-    yield from ((each.time, each.node, each.change.value) for each in region_events(lines))
+    yield from ((event.time, event.node, event.change.value) for event in region_events(lines))
     for line in lines:
         if command := _command_in(line):
             yield line.time, line.node, f"executed {command[1]} at index {command[0]}"

@@ -1,9 +1,9 @@
-"""What the checks for stalls have measured. These are details, which no report begins with."""
+"""Sentences on what the check for stalls has measured. They are details, so no report begins with them."""
 
 from __future__ import annotations
 
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.checkers.stalls.checker import NAME as PROGRESS
+from quorumquake.checkers.stalls.checker import NAME as STALLS
 from quorumquake.checkers.stalls.checker import PROBING, UNJUDGED
 from quorumquake.harness.core.text import count, upper_first
 from quorumquake.harness.core.time import SECOND
@@ -11,14 +11,14 @@ from quorumquake.harness.records.results import Results
 
 
 def probe_sentences(results: Results) -> list[str]:
-    """Return a sentence from each of these checks."""
+    """Return one sentence for each checker of stalls that measured something."""
     details = map(results.details_of, PROBING)
-    return [f"{upper_first(each[MEASURED])}." for each in details if MEASURED in each]
+    return [f"{upper_first(of_checker[MEASURED])}." for of_checker in details if MEASURED in of_checker]
 
 
 def probe_gist(results: Results) -> str:
     """Say how many regions were probed and from when on, because the probes miss every earlier outage."""
-    details = results.details_of(PROGRESS)
+    details = results.details_of(STALLS)
     starts = [span[0] for row in details.get("availability", ()) for span in (*row["served"], *row["failed"])]
     if not starts:
         return ""

@@ -1,1 +1,1 @@
-"""What the probes and the operation ``settle`` record, and the time within which a cluster must serve."""
+"""The records of the check for stalls: the probes, the result of ``settle``, and the bound for a stall."""

@@ -43,7 +43,7 @@ class Timers(msgspec.Struct, frozen=True):
 
     @property
     def bound_ms(self) -> int:
-        """The bound. It has two elections, because a leader that is cut off needs as long to step down."""
+        """The bound for stalls. It allows two elections, because a leader that is cut off needs one to step down."""
         recovery_ms = 2 * self.election_ms + self._longest_beat_ms + self.pd_election_ms
         return MARGIN * (recovery_ms + self.throttle_ms) + self.lock_ms
 
@@ -54,7 +54,7 @@ class Timers(msgspec.Struct, frozen=True):
 
     @property
     def sleep_ms(self) -> int:
-        """How much later a hibernating region may agree."""
+        """The extra time that the replicas of a hibernating region get to agree."""
         return _STALE_CHECKS * self.stale_check_ms
 
     @property

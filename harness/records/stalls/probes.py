@@ -31,14 +31,14 @@ LockState = Literal[
 
 
 class ReplicaState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a replica says of itself.
+    """The Raft state that a replica reports.
 
     Attributes:
         role: ``leader``, ``follower``, ``candidate`` or ``precandidate``.
         leader: the store that it takes for the leader; empty if it knows none.
         last, committed, applied: positions in the Raft log.
         epoch: the versions of the region's range and of its members.
-        peer: its id. A replica that leaves a store and returns has a new one.
+        peer: the id of the replica. A replica that leaves a store and returns has a new one.
         merges_into: the target of a merge that is prepared and has not ended; else 0.
     """
 
@@ -79,12 +79,12 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
             the epoch that a store has rejected.
         lock: the state of the lock that is in the way, if one is.
         leaders: the servers that may lead, as far as PD and the answers say.
-        voters: the sets of which each must have a majority; two while the members change. Empty if the
+        voters: the sets of voters that each need a majority; two sets while the members change. Empty if the
             probe itself was at fault.
-        epoch: that of the region, as PD knows it.
+        epoch: the region's epoch, as PD knows it.
         replicas: once the bound has passed, each store's replica, or why there is none. Earlier attempts have
             only the leader's state, and only while its disk hangs.
-        failures: of a library, when its last failed operations on the key began.
+        failures: for the kind ``library``, the start times of the client library's last failed operations on the key.
         has_vanished: after the bound, PD has just named the region's stores, and each says that it has no replica.
         deadline_ms: for how long it may fail; 0 stands for the bound.
     """
@@ -107,7 +107,7 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def subject(self) -> Subject:
-        """What must make progress."""
+        """The identity of the probed thing, under which the checker follows its progress."""
         return self.kind, self.region, self.name
 
 
@@ -116,7 +116,7 @@ class Conditions(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         gone: the servers that are dead or frozen, or whose disk hangs.
-        weak: those whose disk is slow or full, or which the clients cannot reach.
+        weak: the servers whose disk is slow or full, or which the clients cannot reach.
         cuts: the links that are cut, each from a server to another.
         excuses: the other faults, such as those of messages and clocks, and faults that begin or end just now.
     """

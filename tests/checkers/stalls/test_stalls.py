@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from quorumquake.checkers.stalls.checker import ProgressChecker
+from quorumquake.checkers.stalls.checker import StallChecker
 from quorumquake.cluster.tikv.settings.timers import timers_of
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INVOKE, Op
@@ -45,12 +45,12 @@ def sweep(*attempts, lag_ms=0, slow=(), **faults):
 
 def lines_of(sweeps, *others, is_ours=True):
     """Each sweep takes a second, and the bound is 10 s."""
-    timed = [replace(each, start=at * SECOND, end=(at + 1) * SECOND) for at, each in enumerate(sweeps)]
-    return [msgspec.json.encode(each) for each in (Begin(Timers(), 10_000, is_ours), *timed, *others, End())]
+    timed = [replace(untimed, start=at * SECOND, end=(at + 1) * SECOND) for at, untimed in enumerate(sweeps)]
+    return [msgspec.json.encode(entry) for entry in (Begin(Timers(), 10_000, is_ours), *timed, *others, End())]
 
 
 def judge(lines, **context):
-    return ProgressChecker(PROBES.parse(lines)).check(HISTORY, CheckContext({}, "", **context))
+    return StallChecker(PROBES.parse(lines)).check(HISTORY, CheckContext({}, "", **context))
 
 
 def saying(**changes):
@@ -123,7 +123,7 @@ def test_a_hiccup_hides_no_stall(hiccup):
 
 @given(st.lists(st.integers(1, 10), min_size=6, max_size=12))
 def test_a_machine_that_is_slow_half_of_the_time_proves_nothing(lengths):
-    sweeps = [each for n in lengths for each in [sweep(STUCK)] * n + [sweep(STUCK, slow=STORES)] * n]
+    sweeps = [entry for n in lengths for entry in [sweep(STUCK)] * n + [sweep(STUCK, slow=STORES)] * n]
     assert judge(lines_of(sweeps)).valid == UNKNOWN
 
 

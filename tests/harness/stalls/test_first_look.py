@@ -51,7 +51,7 @@ class Bench:
             self._patch(SimCluster, "_timers", lambda _: timers)
         usual = {"probes": True, "nemesis": "none", "rate": 0.3, "time_limit": f"{RUN_S}s", "seed": 1}
         results, _ = simulate_and_judge(make_spec("bank", **usual | options))
-        return next(each for each in results.verdicts if each.checker == "progress")
+        return next(verdict for verdict in results.verdicts if verdict.checker == "progress")
 
 
 @pytest.fixture
@@ -64,11 +64,11 @@ def always(*_):
 
 
 def with_other_leader(routes):
-    return [replace(each, leader="kv9") if each.id == 1 else each for each in routes]
+    return [replace(route, leader="kv9") if route.id == 1 else route for route in routes]
 
 
 def with_old_epoch(routes):
-    return [replace(each, epoch=(0, 0)) if each.id == 1 else each for each in routes]
+    return [replace(route, epoch=(0, 0)) if route.id == 1 else route for route in routes]
 
 
 BUGS = {
@@ -130,12 +130,12 @@ def test_a_safe_timestamp_must_reach_the_oldest_lock(bench, lock_ts, valid):
 def test_only_a_follower_is_excused_if_its_leader_sends_nothing_new(bench, silent_ms, lock, reason):
     bench.plant("oldest_lock", lambda _: Answer("served", lock=lock), always)
     leaders = set()
-    bench.plant("routes", lambda routes: leaders.update((each.id, each.leader) for each in routes) or routes, always)
+    bench.plant("routes", lambda routes: leaders.update((route.id, route.leader) for route in routes) or routes, always)
     silent = SafeTs(0, silent_ms)
     bench.plant("safe_ts", lambda _: silent, lambda route, store: route.id != 1 and (route.id, store) not in leaders)
     bench.plant("safe_ts", lambda _: silent, lambda route, _: route.id == 1)
     progress = bench.progress()
-    assert [each.about.regions for each in progress.anomalies] == [(1,)]
+    assert [anomaly.about.regions for anomaly in progress.anomalies] == [(1,)]
     assert reason in progress.details[MEASURED]
 
 
@@ -146,7 +146,7 @@ def test_settings_can_withdraw_the_promise_of_safe_timestamps(bench, change):
 
 
 def test_a_witness_needs_neither_reads_nor_a_safe_timestamp(bench):
-    bench.plant("routes", lambda routes: [replace(each, witnesses=("kv3",)) for each in routes], always)
+    bench.plant("routes", lambda routes: [replace(route, witnesses=("kv3",)) for route in routes], always)
     bench.plant("safe_ts", lambda _: SafeTs(0))
     bench.plant("read", lambda _: Answer("refused", "IsWitness"))
     assert bench.progress().valid is True

@@ -68,5 +68,5 @@ def test_the_bound_starts_when_the_leader_falls_silent(leads_until_s, starts_s):
 
     asyncio.run(probe())
     stalls = prober.stalls.found()
-    assert [each.start // SECOND for each in stalls] == starts_s
-    assert all(each.proof for each in stalls)
+    assert [stall.start // SECOND for stall in stalls] == starts_s
+    assert all(stall.proof for stall in stalls)

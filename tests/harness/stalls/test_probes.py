@@ -61,17 +61,22 @@ def probed(**options):
     results, history = simulate_and_judge(make_spec("bank", **usual | options))
     entries = list(PROBES.read(None, history.attachments))
     settles = [op for op in history.nemesis_ops() if op.f == SETTLE]
-    verdicts = {each.checker: each for each in results.verdicts}
-    return verdicts, settles, [each for each in entries if isinstance(each, Sweep)]
+    verdicts = {verdict.checker: verdict for verdict in results.verdicts}
+    return verdicts, settles, [entry for entry in entries if isinstance(entry, Sweep)]
 
 
 def test_each_voter_leads_and_locks_each_key_but_only_after_the_final_reads():
     verdicts, (began, ended), sweeps = probed()
     assert verdicts["progress"].valid is verdicts["settling"].valid is True
     assert ended.value["led"] == ended.value["replicas"] == 3 * ended.value["compared"] == 3 * ended.value["regions"]
-    locked = [(sweep.start, each.name, each.node) for sweep in sweeps for each in sweep.attempts if each.kind == "key"]
+    locked = [
+        (sweep.start, attempt.name, attempt.node)
+        for sweep in sweeps
+        for attempt in sweep.attempts
+        if attempt.kind == "key"
+    ]
     assert min(locked)[0] >= began.time
-    assert len({each[1:] for each in locked}) >= 3 * 8
+    assert len({probe[1:] for probe in locked}) >= 3 * 8
 
 
 @pytest.mark.parametrize("is_accepted", [False, True])
@@ -194,7 +199,7 @@ def test_a_library_that_stops_working_is_blamed_and_not_the_cluster(monkeypatch)
 def test_a_sound_cluster_never_stalls(seed, nemesis, limit):
     verdicts, _, _ = probed(seed=seed, nemesis=nemesis, time_limit=limit, change_feed=True)
     assert verdicts["progress"].valid is verdicts["settling"].valid is True
-    assert not [each for each in verdicts.values() if each.valid is False]
+    assert not [verdict for verdict in verdicts.values() if verdict.valid is False]
 
 
 @pytest.mark.parametrize(("pd_confirms", "valid"), [(True, False), (False, "unknown")])

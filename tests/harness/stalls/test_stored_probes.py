@@ -22,11 +22,11 @@ def test_a_stall_is_proved_by_its_folder_and_unknown_without_its_record(tmp_path
     assert all(label in section for label in (">PD<", ">region 1<", ">outage-pause<"))
     results = msgspec.json.decode((folder / "results.json").read_bytes(), type=Results)
     assert tracker_of(results, results.anomalies()[0], "client-go", {}) == PD
-    assert [each.kind for each in results.incidents] == ["stall"]
+    assert [incident.kind for incident in results.incidents] == ["stall"]
 
     def progress():
         verdicts = json.loads(quorumquake("check", folder, "--format", "json").stdout)["verdicts"]
-        return next(each for each in verdicts if each["checker"] == "progress")
+        return next(verdict for verdict in verdicts if verdict["checker"] == "progress")
 
     assert progress()["counts"] == {"stalled-timestamps": 1}
     (folder / "probes.jsonl").unlink()

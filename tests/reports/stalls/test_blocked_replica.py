@@ -133,7 +133,7 @@ def test_a_replica_without_an_event_gets_those_of_the_other_replicas(tmp_path):
 def test_the_picture_shows_an_anomaly_that_has_no_operations(anomaly, first_s, last_s):
     page = render_report(results_with(anomaly), HISTORY)
     (picture,) = re.findall(r'<svg[^>]*class="timeline".*?</svg>', page, re.DOTALL)
-    ticks = [float(each) for each in re.findall(r">([\d.]+) s</text>", picture)]
+    ticks = [float(label) for label in re.findall(r">([\d.]+) s</text>", picture)]
     assert first_s - 15 < min(ticks) <= first_s + 10
     assert last_s - 10 <= max(ticks) < last_s + 15
     assert f">{anomaly.name}" in picture

@@ -63,7 +63,7 @@ def test_it_has_the_events_of_that_replica_and_the_change_before_which_it_stands
 def test_in_a_storm_it_has_only_the_program_of_that_range(folder):
     MissedMergeSticks().blow(folder, "split b; lose a to 2; merge a b", seconds=2)
     story = story_in(folder)
-    assert [each.sentence.split(" from")[0] for each in story.touching] == [
+    assert [fault.sentence.split(" from")[0] for fault in story.touching] == [
         "Range 0 ran 'split b; lose a to 2; merge a b'"
     ]
     assert [step.what for step in story.steps if step.where == "range 0"] == ["split b", "lose a to 2", "merge a b"]
