@@ -1,4 +1,4 @@
-"""The checker ``backups``. It keeps the whole record in memory, because an outcome can come long after its commit."""
+"""The checker of backups. It keeps the whole record in memory, because an outcome can come long after its commit."""
 
 from __future__ import annotations
 
@@ -47,12 +47,12 @@ class BackupChecker:
 
 
 def _all(kind: type[T], entries: Iterable[object]) -> list[T]:
-    return [each for each in entries if isinstance(each, kind)]
+    return [entry for entry in entries if isinstance(entry, kind)]
 
 
 def judge(entries: Sequence[backups.Entry], *, is_bank: bool = False) -> Verdict:
     """Return the verdict on a record."""
-    stuck = next((printable(each.sentence, 500) for each in _all(Stuck, entries)), "")
+    stuck = next((printable(entry.sentence, 500) for entry in _all(Stuck, entries)), "")
     if not (began := _all(Began, entries)):
         return Verdict(NAME, "unknown", note=stuck or "the coordinator of the backups never began")
     found = FoundAnomalies()
@@ -71,7 +71,7 @@ def judge(entries: Sequence[backups.Entry], *, is_bank: bool = False) -> Verdict
     details = _details(entries, versions, log, copies, is_bank=is_bank)
     if not doubt and not found.counts:
         details[MEASURED] = _summary(details)
-    has_too_little = copies.unjudged or all(each.commit_ts > log.checkpoint for each in versions.writes)
+    has_too_little = copies.unjudged or all(write.commit_ts > log.checkpoint for write in versions.writes)
     shortfall = bool(has_too_little and not stuck and _all(Complete, entries))
     return found.verdict(NAME, doubt, details=details, shortfall=shortfall)
 
@@ -83,7 +83,7 @@ def _why_incomplete(entries: Sequence[backups.Entry], versions: Versions, log: L
         return f"{count(copies.unjudged, 'backup or restore', 'backups or restores')} depended on an unknown commit"
     if not versions.writes:
         return "no transaction committed, so the backups had nothing to save"
-    due = sum(each.commit_ts <= log.checkpoint for each in versions.writes)
+    due = sum(write.commit_ts <= log.checkpoint for write in versions.writes)
     return "" if 0 < due <= log.judged else "the checkpoints of the log backup did not cover all commits"
 
 
@@ -91,7 +91,7 @@ def _details(
     entries: Sequence[backups.Entry], versions: Versions, log: LogCheck, copies: CopyCheck, *, is_bank: bool
 ) -> dict[str, Any]:
     failures = _all(backups.Failed, entries)
-    restores = sorted(_all(backups.Restored, entries), key=lambda each: each.ts)
+    restores = sorted(_all(backups.Restored, entries), key=lambda restored: restored.ts)
     return {
         "writes": len(versions.writes),
         "judged_writes": log.judged,
@@ -99,18 +99,18 @@ def _details(
         "stored_later": log.stored_later(),
         "checkpoints": len(_all(backups.Announced, entries)),
         "judged": dict(copies.judged),
-        "failed": dict(Counter(each.what for each in failures)),
-        "ingests": dict(Counter(each.outcome for each in _all(backups.Ingested, entries))),
-        "errors": [[each.time_ns, each.what, printable(each.error, 300)] for each in failures[:_LISTED]],
-        "pauses": [[each.time_ns, printable(each.reason, 300)] for each in _all(backups.Paused, entries)[:_LISTED]],
-        "removals_ns": [each.time_ns for each in _all(backups.Removed, entries)[:_LISTED]],
-        "restores": [_restore(each, log, is_bank=is_bank) for each in restores[-_LISTED:]],
+        "failed": dict(Counter(failure.what for failure in failures)),
+        "ingests": dict(Counter(ingest.outcome for ingest in _all(backups.Ingested, entries))),
+        "errors": [[failure.time_ns, failure.what, printable(failure.error, 300)] for failure in failures[:_LISTED]],
+        "pauses": [[pause.time_ns, printable(pause.reason, 300)] for pause in _all(backups.Paused, entries)[:_LISTED]],
+        "removals_ns": [removal.time_ns for removal in _all(backups.Removed, entries)[:_LISTED]],
+        "restores": [_restore(restored, log, is_bank=is_bank) for restored in restores[-_LISTED:]],
         "lags_ns": thinned(log.lags, 0),
     }
 
 
 def _restore(restored: backups.Restored, log: LogCheck, *, is_bank: bool) -> dict[str, int]:
-    """Return what the first replica of each region had."""
+    """Return the figures of a restore, from the first replica of each region."""
     values = {key: value for view in reversed(restored.views) for key, value in view.values.items()}
     balances = [balance for balance in map(balance_in, values.values()) if balance is not None]
     money = {"accounts": len(balances), "total": sum(balances)} if is_bank else {}

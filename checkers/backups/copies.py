@@ -24,8 +24,8 @@ class CopyCheck:
     """Judges one entry at a time.
 
     Attributes:
-        judged: how many were compared, by ``Summed.what``, or as ``restore`` or ``ingest``.
-        unjudged: how many differ only in keys whose commits have no known outcome.
+        judged: the number of compared entries, by ``Summed.what``, or as ``restore`` or ``ingest``.
+        unjudged: the number of entries that differ only in keys whose commits have no known outcome.
     """
 
     def __init__(self, versions: Versions, found: FoundAnomalies) -> None:
@@ -42,24 +42,24 @@ class CopyCheck:
         versions = self._versions
         values = versions.changes(summed.since, summed.ts) if summed.since else versions.state(summed.ts)
         unclear = versions.unclear_keys(summed.ts, summed.since)
-        wrong = [(each, due) for each in summed.sums if (due := self._sum_of(values, each)) != _figures(each)]
-        certain = [(each, due) for each, due in wrong if not any(each.start <= key < each.end for key in unclear)]
+        wrong = [(part, due) for part in summed.sums if (due := self._sum_of(values, part)) != _figures(part)]
+        certain = [(part, due) for part, due in wrong if not any(part.start <= key < part.end for key in unclear)]
         if wrong and not certain:
             self.unjudged += 1
             return
         self.judged[summed.what] += 1
-        for each, (crc, keys, size) in certain[:1]:
+        for part, (crc, keys, size) in certain[:1]:
             what = f"the {summed.what}" + (f" since {summed.since}" if summed.since else "")
             text = (
-                f"{what} at {summed.ts} differs from the commits on {printable(each.store)}. For "
-                f"{keys_text(each.start, each.end)} it has {count(each.count, 'key')}, {each.size:,} bytes and the CRC "
-                f"{each.crc:016x}; the commits give {keys:,}, {size:,} and {crc:016x}."
+                f"{what} at {summed.ts} differs from the commits on {printable(part.store)}. For "
+                f"{keys_text(part.start, part.end)} it has {count(part.count, 'key')}, {part.size:,} bytes and the CRC "
+                f"{part.crc:016x}; the commits give {keys:,}, {size:,} and {crc:016x}."
             )
             name = "wrong-checksum" if summed.what == "checksum" else "backup-differs"
-            self._report(name, text, summed.time_ns, Facts(nodes=(each.store,)) | naming(at=[summed.ts, summed.since]))
+            self._report(name, text, summed.time_ns, Facts(nodes=(part.store,)) | naming(at=[summed.ts, summed.since]))
 
     def _sum_of(self, values: Mapping[str, str], within: Sum) -> tuple[int, int, int]:
-        """Return the checksum that TiKV owes. A delete counts as its key with an empty value."""
+        """Return the expected CRC, count and size of a range. A delete counts as its key with an empty value."""
         crcs, total = [], 0
         for text, value in values.items():
             if within.start <= text < within.end:
@@ -72,8 +72,8 @@ class CopyCheck:
     def check_restore(self, restored: Restored, missing: Iterable[Write]) -> None:
         """Compare each replica with the commits. A key whose newest write is ``missing`` is reported already."""
         state = self._versions.state(restored.ts)
-        in_log = (each for each in missing if each.commit_ts > restored.since)
-        reported = {each.key for each in in_log if self._versions.is_newest(each, restored.ts)}
+        in_log = (write for write in missing if write.commit_ts > restored.since)
+        reported = {write.key for write in in_log if self._versions.is_newest(write, restored.ts)}
         unclear = self._versions.unclear_keys(restored.ts)
         differences = [(view, key) for view in restored.views for key in _differences(view, state, reported)]
         certain = [(view, key) for view, key in differences if key not in unclear]
@@ -94,10 +94,10 @@ class CopyCheck:
     def check_ingests(self, requests: Sequence[Ingested], found: Found) -> None:
         """Require each request to have taken effect on all replicas or on none, as its outcome says."""
         seen = {key for view in found.views for key in view.values}
-        effective = [each for each in requests if each.outcome == "ok" or _took_effect(each, seen)]
-        due = {key: value for each in effective for key, value in each.values.items()}
-        origins = {key: each for each in requests for key in each.values}
-        self.judged["ingest"] += sum(bool(each.values) for each in requests)
+        effective = [request for request in requests if request.outcome == "ok" or _took_effect(request, seen)]
+        due = {key: value for request in effective for key, value in request.values.items()}
+        origins = {key: request for request in requests for key in request.values}
+        self.judged["ingest"] += sum(bool(request.values) for request in requests)
         reported: set[int] = set()
         differences = [(view, key) for view in found.views for key in _differences(view, due, ())]
         for view, key in differences:
@@ -112,8 +112,8 @@ class CopyCheck:
             self._report("ingest-differs", text, time_ns, Facts(nodes=tuple(view.stores), stored_keys=(key,)))
 
 
-def _figures(each: Sum) -> tuple[int, int, int]:
-    return each.crc, each.count, each.size
+def _figures(part: Sum) -> tuple[int, int, int]:
+    return part.crc, part.count, part.size
 
 
 def _differences(view: View, due: Mapping[str, str], excused: Collection[str]) -> list[str]:
@@ -122,7 +122,7 @@ def _differences(view: View, due: Mapping[str, str], excused: Collection[str]) -
 
 
 def _stores(view: View) -> str:
-    return listed([printable(each) for each in view.stores])
+    return listed([printable(store) for store in view.stores])
 
 
 def _took_effect(request: Ingested, seen: Collection[str]) -> bool:

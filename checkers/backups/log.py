@@ -21,7 +21,8 @@ from quorumquake.harness.records.backups import POLL_MS, Announced, Entry, Flush
 from quorumquake.harness.records.feed import ABSENT, END, Tick
 
 MISSING: Final = "log-backup-missing-write"
-# Its kinds. The timestamps of the first are the announced checkpoint, and the commit_ts of the first missing write.
+# The kinds of this anomaly. ``ANNOUNCED`` has two timestamps: the checkpoint, and the commit_ts of the first missing
+# write.
 ANNOUNCED: Final = "announced"
 OVERWRITTEN: Final = "overwritten"
 
@@ -29,8 +30,10 @@ _TS: Final = attrgetter("ts")
 
 
 def keys_text(start: str, end: str) -> str:
-    """Return a range of the record for a sentence."""
-    bounds = [f"from {printable(start)}"] * bool(start) + [f"below {printable(end)}"] * (end != END)
+    """Describe a key range of the record in words."""
+    bounds = [f"from {printable(start)}"] if start else []
+    if end != END:
+        bounds.append(f"below {printable(end)}")
     return f"the keys {' and '.join(bounds)}" if bounds else "all keys"
 
 
@@ -38,9 +41,9 @@ class LogCheck:
     """Reads the entries of the log backup in their order.
 
     Attributes:
-        checkpoint: the last one that covered all keys.
+        checkpoint: the last checkpoint that covered all keys.
         judged: how many writes an announced checkpoint has covered.
-        missing: those of them that the files lacked at that moment.
+        missing: the judged writes that the files lacked at that moment.
         lags: at each tick, its time and how long ago PD gave out the oldest timestamp above the checkpoint.
     """
 
@@ -58,7 +61,7 @@ class LogCheck:
         self._overwritten: dict[tuple[str, int], str] = {}  # the file with which each write has vanished
         self._refuted: set[int] = set()  # the start_ts of each transaction with a reported row
         self._due: list[Write] = []  # unjudged, although the checkpoint of some range has passed them
-        self._taken = 0  # of ``versions.writes``
+        self._taken = 0  # how many of ``versions.writes`` the checkpoint of some range has passed
         self._slowest: Span | None = None
         self._calm: list[Waited] = []
         self._ticks: list[Tick] = []
@@ -70,7 +73,7 @@ class LogCheck:
     def _report(self, name: str, text: str, flush: Flushed, facts: Facts = NO_FACTS) -> None:
         add_timed(self._found, name, text, flush.time_ns, flush.time_ns, facts=facts | Facts(file=flush.file))
 
-    # No more than the commits.
+    # The files must have nothing but the commits.
 
     def _store(self, flush: Flushed) -> None:
         if flush.damage:
@@ -85,12 +88,12 @@ class LogCheck:
             self._files[flush.file] = flush.rows
             self._add(flush.rows)
         for row in flush.rows:
-            if (fault := self._fault_of(row)) and row.start_ts not in self._refuted:
+            if (flaw := self._flaw_of(row)) and row.start_ts not in self._refuted:
                 self._refuted.add(row.start_ts)
                 committed = f", committed at {row.commit_ts}" if row.commit_ts else ""
                 text = f"the log backup has a {row.kind} of key {row.key} (start_ts {row.start_ts}{committed})"
-                text += f", but {fault[1]}. The file is {printable(flush.file)}."
-                self._report(fault[0], text, flush, of_write(row.key, row.start_ts, row.commit_ts))
+                text += f", but {flaw[1]}. The file is {printable(flush.file)}."
+                self._report(flaw[0], text, flush, of_write(row.key, row.start_ts, row.commit_ts))
 
     def _add(self, rows: Iterable[StoredRow]) -> None:
         for row in rows:
@@ -106,7 +109,7 @@ class LogCheck:
         return write in self._stored or (write in self._lacks_value and write in self._long_values)
 
     def _overwrite(self, flush: Flushed) -> None:
-        """Forget the writes that only the earlier file had. The next checkpoint judges them, also a second time."""
+        """Forget the writes that only the overwritten file had. The next checkpoint judges them again."""
         earlier = {(row.key, row.start_ts) for row in self._files[flush.file]}
         self._files[flush.file] = flush.rows
         self._stored, self._lacks_value, self._long_values = set(), set(), set()
@@ -114,13 +117,13 @@ class LogCheck:
         lost = {write for write in earlier if not self._has(write)}
         self._overwritten |= dict.fromkeys(lost, flush.file)
         unjudged_or_missing = {*self._due, *self.missing}
-        passed = (each for each in self._versions.writes[: self._taken] if (each.key, each.start_ts) in lost)
-        again = [each for each in passed if each not in unjudged_or_missing]
+        passed = (write for write in self._versions.writes[: self._taken] if (write.key, write.start_ts) in lost)
+        again = [write for write in passed if write not in unjudged_or_missing]
         self._due += again
         self.judged -= len(again)
 
-    def _fault_of(self, row: StoredRow) -> tuple[str, str] | None:
-        """Return the anomaly of a row, and the objection. Long values of aborted transactions are no fault."""
+    def _flaw_of(self, row: StoredRow) -> tuple[str, str] | None:
+        """Return the anomaly name and the reason if a row is wrong. Long values of aborted transactions are allowed."""
         txn = self._versions.txns.get(row.start_ts)
         written = txn.value_of(row.key) if txn else None
         if row.kind == "value":
@@ -138,7 +141,7 @@ class LogCheck:
         objection = f"with {shown(row.value)}, and the transaction wrote {shown(written or ABSENT)}"
         return ("log-backup-wrong-write", objection) if is_wrong else None
 
-    # No less than the commits.
+    # The files must have all commits.
 
     def _announce(self, announced: Announced) -> None:
         spans = announced.spans
@@ -170,16 +173,17 @@ class LogCheck:
         first = writes[0]
         facts = Facts(kind=ANNOUNCED, nodes=(span.store,), timestamps=(span.ts,))
         facts |= first.facts
-        lack = " has its commit record there, but not its value" * ((first.key, first.start_ts) in self._lacks_value)
+        lacks_value = (first.key, first.start_ts) in self._lacks_value
+        lack = "has its commit record there, but not its value" if lacks_value else "is in no file"
         text = (
             f"the store {printable(span.store)} announced a checkpoint of the log backup before it had stored "
             f"{count(len(writes), 'write')}. It announced {span.ts} for {keys_text(span.start, span.end)}. "
-            f"The first, {first},{lack or ' is in no file'}."
+            f"The first, {first}, {lack}."
         )
         add_timed(self._found, MISSING, text, self.time_of(first.commit_ts), time_ns, facts=facts)
 
     def _report_lost(self, file: str, writes: Sequence[Write], time_ns: int) -> None:
-        """Name no store: the record does not say which ones wrote the file, and the region may have moved since."""
+        """Report overwritten writes. Name no store, because the record does not say which stores wrote the file."""
         self.missing += writes
         first = writes[0]
         facts = Facts(kind=OVERWRITTEN, file=file) | first.facts
@@ -191,9 +195,9 @@ class LogCheck:
 
     def stored_later(self) -> int:
         """Return how many of the missing writes a later flush has stored."""
-        return sum(self._has((each.key, each.start_ts)) for each in self.missing)
+        return sum(self._has((write.key, write.start_ts)) for write in self.missing)
 
-    # Progress.
+    # The checkpoint must advance.
 
     def _wait(self, waited: Waited) -> None:
         if waited.obstacle:

@@ -18,7 +18,7 @@ class Versions:
     """All transactions of a record, by the clients' entries and by what the stores said of the unknown outcomes.
 
     Attributes:
-        writes: the committed ones after the first snapshot, oldest first.
+        writes: the committed writes after the first snapshot, oldest first.
         is_ambiguous: whether two transactions have the same start_ts.
     """
 
@@ -47,11 +47,11 @@ class Versions:
 
     def changes(self, since: int, ts: int) -> dict[str, str]:
         """Return the newest value at ``ts`` of each key that was written after ``since``, deletes included."""
-        first, last = (bisect_right(self.writes, each, key=COMMIT_TS) for each in (since, ts))
+        first, last = (bisect_right(self.writes, bound, key=COMMIT_TS) for bound in (since, ts))
         if last - first < len(self._by_key):
-            return {each.key: each.value for each in self.writes[first:last]}
-        newest = (each[at - 1] for each in self._by_key.values() if (at := bisect_right(each, ts, key=COMMIT_TS)))
-        return {each.key: each.value for each in newest if each.commit_ts > since}
+            return {write.key: write.value for write in self.writes[first:last]}
+        newest = (writes[at - 1] for writes in self._by_key.values() if (at := bisect_right(writes, ts, key=COMMIT_TS)))
+        return {write.key: write.value for write in newest if write.commit_ts > since}
 
     def state(self, ts: int) -> dict[str, str]:
         """Return the keys that have a value at ``ts``."""
@@ -63,7 +63,10 @@ class Versions:
         return bisect_right(writes, ts, key=COMMIT_TS) == bisect_right(writes, write.commit_ts, key=COMMIT_TS)
 
     def unclear_keys(self, ts: int, since: int = 0) -> set[str]:
-        """Return the keys whose value at ``ts`` is unknown. With ``since``, add those that an increment may have."""
+        """Return the keys whose value at ``ts`` is unknown.
+
+        With ``since``, add the keys that an increment may or may not have.
+        """
         keys: set[str] = set()
         for txn in self._unclear:
             if txn.is_open and txn.above < ts:
@@ -74,9 +77,9 @@ class Versions:
 
 
 def _adopt(commits: Commits, rows: list[StoredRow]) -> None:
-    """Believe each commit record of the log if nothing else is known of its transaction."""
+    """Take the outcome of a transaction from its commit record in the log, if no other source has it."""
     long_values = {(row.key, row.start_ts): row.value for row in rows if row.kind == "value"}
-    for row in (each for each in rows if each.kind != "value"):
+    for row in (row for row in rows if row.kind != "value"):
         if row.start_ts < commits.first_ts < row.commit_ts:
             commits.add_set_up(row.start_ts, row.key, row.value or long_values.get((row.key, row.start_ts), ABSENT))
         if (txn := commits.txns.get(row.start_ts)) and txn.is_open and row.commit_ts > txn.above:

@@ -43,8 +43,8 @@ class BackupRecord(FeedRecord):
         return {self.text(key): value_text(value[:HEAD], crc64(key + value), len(value)) for key, value in ours}
 
     def digests(self, found: Iterable[Digest]) -> dict[str, str]:
-        """Return values that the Go program has read, as the entries have them."""
-        return {self.text(each.key): value_text(each.head, each.crc, each.size) for each in found}
+        """Convert the values that the Go program has read to the texts of the record."""
+        return {self.text(digest.key): value_text(digest.head, digest.crc, digest.size) for digest in found}
 
 
 class Connection:
@@ -79,15 +79,15 @@ class Connection:
         return False
 
     def place(self, found: OfRange) -> tuple[str, str, str]:
-        """Return the start and the end of a range as the entries have them, and the name of its store."""
+        """Return the start and the end of a range as texts of the record, and the name of its store."""
         return self.record.text(found.start), self.record.text(found.end), found.store and self._name_at(found.store)
 
     def views(self, found: Sequence[OfRange]) -> list[View]:
-        """Return what replicas have answered. Those of a region that agree share one view."""
+        """Convert the answers of replicas to views. Replicas of a region that agree share one view."""
         views: list[View] = []
-        for each in found:
-            start, end, store = self.place(each)
-            values = self.record.digests(each.values)
+        for replica in found:
+            start, end, store = self.place(replica)
+            values = self.record.digests(replica.values)
             if views and (views[-1].start, views[-1].values) == (start, values):
                 views[-1].stores.append(store)
             else:

@@ -72,7 +72,7 @@ class Coordinator:
             await attempt(self._faults.split_region(border))
         ts = await _insist(connection.timestamp, "get its first timestamp")
         snapshot = await _insist(partial(connection.call, "snapshot", WORK_S, ts=ts), "read its first snapshot")
-        values = self._record.digests(each for view in snapshot.views for each in view.values)
+        values = self._record.digests(digest for view in snapshot.views for digest in view.values)
         self._record.add(Began(ts, values, self._record.prefix.decode("latin-1")))
         await _insist(partial(connection.call, "start", ts=ts), "start the log backup")
         self._log = LogTask(connection, ts, self._streams("tasks"))
@@ -89,11 +89,11 @@ class Coordinator:
             return
         try:
             async with asyncio.TaskGroup() as group:
-                duties = [group.create_task(each) for each in (*self._log.duties(), self._tick(), self._hold())]
+                duties = [group.create_task(duty) for duty in (*self._log.duties(), self._tick(), self._hold())]
                 work = [self._restores.run(), self._ingests.run()]
                 if has_churn:
                     work += [self._ingests.change_regions(self._faults), self._log.replace_now_and_then()]
-                await asyncio.wait([group.create_task(each) for each in work])
+                await asyncio.wait([group.create_task(job) for job in work])
                 await self._may_finish.wait()
                 await self._restore_all(bound_ms)
                 for duty in duties:
@@ -110,7 +110,7 @@ class Coordinator:
         return self._is_closed
 
     def close(self, sentence: str = "the run ended before its last restore") -> None:
-        """Record why the work ends too early, if it does."""
+        """End the work. If it was not complete, record ``sentence`` as the reason."""
         if not self._is_closed:
             self._is_closed = True
             with contextlib.suppress(OSError):  # the checker also notices that the record ends early

@@ -18,12 +18,15 @@ AFTER_TAG: Final = b"qj"
 _PAUSE_S: Final = 2.0
 _CHANGE_S: Final = 1.5
 _SLOTS: Final = 6  # a request has one key in each of some neighbouring slots, so the files of all requests overlap
-_LOST_ONE_IN: Final = 4  # answers count as lost, so that the same files are sent again
+_LOST_ONE_IN: Final = 4  # one in so many answers counts as lost, so that the same files are sent again
 _LONG: Final = 300  # bytes; such a value goes into a second file, and both must take effect together
 
 
 class Ingests:
-    """One request at a time. Keys whose request fails are not uploaded again, so that its outcome can be judged."""
+    """Sends one ingest at a time.
+
+    It never uploads the keys of a failed request again, so the checker can judge that request.
+    """
 
     def __init__(self, connection: Connection, draw: Stream) -> None:
         self._connection = connection

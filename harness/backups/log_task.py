@@ -20,10 +20,10 @@ from quorumquake.harness.records.backups import (
     value_text,
 )
 
-_LOOK_S: Final = 0.5  # a wrong checkpoint shows only until the next flush
+_POLL_FILES_S: Final = 0.5  # a wrong checkpoint shows only until the next flush
 _ANNOUNCE_S: Final = 1.0
 _RESOLVE_S: Final = 3.0
-_MOST_BOUNDS: Final = 3  # of waiting, if obstacles keep interrupting the bound
+_MOST_BOUNDS: Final = 3  # the longest wait, in bounds, if obstacles keep restarting the bound
 _LIFETIME_S: Final = (20, 50)  # of a task that is replaced; a store first flushes it after 8 to 13 s
 _GAPS_S: Final = (0.0, 0.1, 2.0)  # between two tasks
 
@@ -32,7 +32,7 @@ class LogTask:
     """A task that has started at ``began_ts``.
 
     Attributes:
-        checkpoint: the lowest of all ranges.
+        checkpoint: the lowest checkpoint of all ranges.
         published: the checkpoint that the stores can see in PD.
     """
 
@@ -43,12 +43,12 @@ class LogTask:
         self._must_remove = self._must_start = False
         self._spans: list[Span] = []
         self._obstacles: dict[str, str] = {}  # by duty, what has hindered it since the last entry ``Waited``
-        self._last: dict[str, str] = {}  # the same for its last turn
+        self._last: dict[str, str] = {}  # by duty, what hindered its last iteration
         self.checkpoint = self.published = began_ts
 
     def duties(self) -> list[Coroutine[Any, Any, NoReturn]]:
         """Return the loops that keep the task going. Each needs its own task, because any call may wait for long."""
-        duties = ((self._look, _LOOK_S), (self._announce, _ANNOUNCE_S), (self._resolve_locks, _RESOLVE_S))
+        duties = ((self._poll_files, _POLL_FILES_S), (self._announce, _ANNOUNCE_S), (self._resolve_locks, _RESOLVE_S))
         return [self._repeat(duty, pause_s) for duty, pause_s in duties]
 
     async def _repeat(self, duty: Callable[[], Awaitable[str]], pause_s: float) -> NoReturn:
@@ -62,7 +62,7 @@ class LogTask:
                 self._obstacles[duty.__name__] = obstacle
             await asyncio.sleep(pause_s)
 
-    async def _look(self) -> str:
+    async def _poll_files(self) -> str:
         connection = self._connection
         reply = await connection.ask("advance", CALL_S)
         for file in reply.files:
@@ -71,7 +71,7 @@ class LogTask:
                 for r in file.rows
             ]
             self._record.add(Flushed(connection.now(), file.name, rows, file.damage))
-        places = [(connection.place(each), each.ts) for each in reply.spans]
+        places = [(connection.place(span), span.ts) for span in reply.spans]
         spans = [Span(start, end, ts, store) for (start, end, store), ts in places]
         if spans and spans != self._spans:
             self._record.add(Announced(connection.now(), spans))
@@ -85,7 +85,7 @@ class LogTask:
             self._must_remove = not self._must_start
 
     async def _replace(self) -> None:
-        """Make the calls that are due. Each may be repeated, so after CallFailed the next turn goes on."""
+        """Remove and start the task, if that is due. Both calls can be repeated after CallFailed."""
         connection = self._connection
         if self._must_remove:
             await connection.call("remove")

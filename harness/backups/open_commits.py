@@ -43,7 +43,9 @@ class OpenCommits:
         self._connection.record.add(Settled(ts, reply.outcomes, reply.absent))
         for start_ts in reply.outcomes:
             self._forget(start_ts)
-        self._above |= {each: max(ts, self._above[each]) for each in reply.absent if each in self._above}
+        self._above |= {
+            start_ts: max(ts, self._above[start_ts]) for start_ts in reply.absent if start_ts in self._above
+        }
         succeeded(reply)
 
     def _follow(self) -> None:

@@ -28,7 +28,7 @@ class Restores:
     """One backup or restore at a time. With ``keeps_first``, each restore begins with the first full backup.
 
     Attributes:
-        last_ts: that of the last backup. The next increment and the restore need the versions from there on.
+        last_ts: the timestamp of the last backup. The next increment and the restore need the versions from there on.
     """
 
     def __init__(self, connection: Connection, log: LogTask, draw: Stream, *, keeps_first: bool = False) -> None:
@@ -38,7 +38,7 @@ class Restores:
         self._tags = (RESTORED + b"%06d" % number for number in itertools.count())
         self._unread: list[tuple[bytes, int, int]] = []  # the tag and the two timestamps of each restore
         self._keeps_first = keeps_first
-        self._chain = 0  # the last full backup and its increments
+        self._chain = 0  # the number of backups in the chain: the last full backup and its increments
         self.last_ts = log.checkpoint
 
     @property
@@ -91,7 +91,7 @@ class Restores:
 
     def _add_sums(self, what: Literal["full backup", "increment", "checksum"], since: int, reply: BackupReply) -> None:
         connection = self._connection
-        sums = [Sum(*connection.place(each), each.crc, each.count, each.size) for each in reply.sums]
+        sums = [Sum(*connection.place(part), part.crc, part.count, part.size) for part in reply.sums]
         connection.record.add(Summed(connection.now(), what, since, self.last_ts, sums))
 
     async def restore(self, ts: int) -> None:

@@ -1,8 +1,8 @@
 """The entries of ``backups.jsonl``: what TiKV stored, restored and ingested, and what the clients committed meanwhile.
 
 The coordinator and all clients append to this one file. It shares the clients' entries, and the texts of keys, with
-``harness.core.feed``. A value is the text of ``value_text``. Restored and ingested keys appear without their tag, as if
-they lay below the run's prefix.
+``harness.records.feed``. A value is the text of ``value_text``. Restored and ingested keys appear without their tag,
+as if they lay below the run's prefix.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _POLYNOMIAL: Final = 0xC96C5795D7870F42  # of CRC-64/XZ, reflected
 def _crc_table() -> list[int]:
     table = list(range(256))
     for _ in range(8):
-        table = [(each >> 1) ^ (_POLYNOMIAL if each & 1 else 0) for each in table]
+        table = [(crc >> 1) ^ (_POLYNOMIAL if crc & 1 else 0) for crc in table]
     return table
 
 
@@ -53,7 +53,7 @@ class Settled(feed.Line):
 
     Attributes:
         outcomes: by start_ts, the commit_ts, or 0 after a rollback.
-        absent: the start_ts of those that cannot commit at ``ts`` or earlier.
+        absent: the start_ts of the transactions that cannot commit at ``ts`` or earlier.
     """
 
     ts: int

@@ -25,10 +25,10 @@ _TEMPLATE: Final = """
 {% for words, number in rows %}<tr><td>{{ words }}</td><td>{{ number }}</td></tr>{% endfor %}
 </tbody></table>
 {% if restores %}<h3>Restores</h3>
-<ul>{% for each in restores %}<li>{{ each }}</li>{% endfor %}</ul>{% endif %}
+<ul>{% for restore in restores %}<li>{{ restore }}</li>{% endfor %}</ul>{% endif %}
 {% if mishaps %}<h3>Failures and pauses</h3>
 <p>Faults or the harness cause these, so they are no anomalies.</p>
-<ul>{% for each in mishaps %}<li>{{ each }}</li>{% endfor %}</ul>{% endif %}
+<ul>{% for mishap in mishaps %}<li>{{ mishap }}</li>{% endfor %}</ul>{% endif %}
 {% if figure %}<div class="scroll">{{ figure(seen.causes) }}</div>
 <p class="caption">Lag: how long ago PD gave out the oldest timestamp above the checkpoint. A disaster would lose the
 commits of that time.</p>{% endif %}
@@ -39,7 +39,7 @@ def backup_sections(results: Results) -> list[Section]:
     """Return the section, if the run had backups."""
     if not (details := results.details_of(NAME)):
         return []
-    restores = [f"{upper_first(restore_text(each))}." for each in details["restores"]]
+    restores = [f"{upper_first(restore_text(restore))}." for restore in details["restores"]]
     gist = restores[-1] if restores else "No restore was read."
     if lags := details["lags_ns"]:
         gist += f" The checkpoint's worst lag was {duration(max(lag for _, lag in lags))}."

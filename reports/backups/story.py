@@ -13,7 +13,7 @@ from quorumquake.reports.story.events import lines_naming
 from quorumquake.reports.story.model import Step, Story
 
 _STALLED: Final = "stalled-checkpoint"
-OF_LOG_BACKUP: Final = ("log-backup-", _STALLED)  # begin the names of its anomalies
+OF_LOG_BACKUP: Final = ("log-backup-", _STALLED)  # the prefixes of the names of its anomalies
 _BEFORE_NS: Final = 25 * SECOND  # two flushes
 _LINES: Final = 40
 _CENTRAL: Final = 8
@@ -32,7 +32,7 @@ def add_flushes(story: Story, anomaly: Anomaly, logs: NodeLogs | None) -> None:
     since_ns = (anomaly.start_ns or 0) - _BEFORE_NS
     lines = lines_naming(logs, _EVENTS, anomaly.end_ns or 0)
     story.sentence = gist_sentence(anomaly)
-    story.logs = [each for each in lines if each.time >= since_ns and (not store or each.node == store)][-_LINES:]
+    story.logs = [line for line in lines if line.time >= since_ns and (not store or line.node == store)][-_LINES:]
     story.steps = [
         Step(line.time, line.node, words, is_central=line in story.logs[-_CENTRAL:], is_from_log=True)
         for line in story.logs

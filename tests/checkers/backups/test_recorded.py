@@ -56,8 +56,8 @@ def record():
 
 
 def of(record, kind, **fields):
-    found = (each for each in record if isinstance(each, kind))
-    return [each for each in found if all(getattr(each, name) == value for name, value in fields.items())]
+    found = (entry for entry in record if isinstance(entry, kind))
+    return [entry for entry in found if all(getattr(entry, name) == value for name, value in fields.items())]
 
 
 def rows(record):
@@ -66,14 +66,14 @@ def rows(record):
 
 def some_row(record, kind, is_long=False):
     """Return a commit record of a transaction that a client has attempted."""
-    attempted = {each.start_ts for each in of(record, Attempt)}
+    attempted = {attempt.start_ts for attempt in of(record, Attempt)}
     fitting = (row for row in rows(record) if row.kind == kind and row.start_ts in attempted)
     return next(row for row in fitting if kind == "delete" or (row.value == ABSENT) == is_long)
 
 
 def copies(record, row, kind=None):
     wanted = kind or row.kind, row.key, row.start_ts
-    return [each for each in rows(record) if (each.kind, each.key, each.start_ts) == wanted]
+    return [stored for stored in rows(record) if (stored.kind, stored.key, stored.start_ts) == wanted]
 
 
 def remove(record, doomed):
@@ -82,14 +82,16 @@ def remove(record, doomed):
 
 
 def change(found, **fields):
-    for each in found:
+    for entry in found:
         for name, value in fields.items():
-            setattr(each, name, value)
+            setattr(entry, name, value)
 
 
 def change_sum(summed, **differences):
     first = summed.sums[0]
-    summed.sums[0] = replace(first, **{name: getattr(first, name) ^ each for name, each in differences.items()})
+    summed.sums[0] = replace(
+        first, **{name: getattr(first, name) ^ difference for name, difference in differences.items()}
+    )
 
 
 def one_replica(views, change_values):
@@ -101,8 +103,8 @@ def one_replica(views, change_values):
 
 
 def postpone_first_flush(record):
-    flush = next(each for each in of(record, Flushed) if any(row.kind == "put" for row in each.rows))
-    late = [each for row in flush.rows for each in copies(record, row)]
+    flush = next(flush for flush in of(record, Flushed) if any(row.kind == "put" for row in flush.rows))
+    late = [copy for row in flush.rows for copy in copies(record, row)]
     remove(record, late)
     record.append(Flushed(0, "late.meta", late))
 
@@ -114,7 +116,7 @@ def store_failed_commit(record):
 
 
 def tear_unanswered_ingest(record):
-    request = next(each for each in of(record, Ingested, outcome="ok") if len(each.values) > 1)
+    request = next(ingest for ingest in of(record, Ingested, outcome="ok") if len(ingest.values) > 1)
     request.outcome = "unknown"
     for view in of(record, Found)[0].views:
         view.values.pop(next(iter(request.values)), None)
@@ -140,7 +142,7 @@ BUGS = {
     "a backup has another value": ("backup-differs", lambda r: change_sum(of(r, Summed, what="full backup")[0], crc=1)),
     "an increment miscounts": ("backup-differs", lambda r: change_sum(of(r, Summed, what="increment")[0], count=1)),
     "an increment has all keys": (
-        "backup-differs", lambda r: change(each := of(r, Summed, what="increment")[:1], since=each[0].ts - 1)),
+        "backup-differs", lambda r: change(first := of(r, Summed, what="increment")[:1], since=first[0].ts - 1)),
     "a checksum has another size": ("wrong-checksum", lambda r: change_sum(of(r, Summed, what="checksum")[0], size=1)),
     "a restore passes its point": ("restore-differs", restore_too_early),
     "a replica lacks an account": ("restore-differs", lambda r: one_replica(of(r, Restored)[0].views, dict.popitem)),
@@ -177,16 +179,16 @@ def test_duplicates_aborted_values_and_unanswered_ingests_are_no_fault(record):
 
 
 def forget_outcome(record, row):
-    return [each for each in record if not (isinstance(each, Outcome) and each.start_ts == row.start_ts)]
+    return [entry for entry in record if not (isinstance(entry, Outcome) and entry.start_ts == row.start_ts)]
 
 
 def without_settling(record):
-    return [each for each in record if not isinstance(each, Settled)]
+    return [entry for entry in record if not isinstance(entry, Settled)]
 
 
 def test_a_commit_without_an_answer_is_owed_once_a_store_has_confirmed_it(record):
     row = some_row(record, "put")
-    remove(record, [each for each in rows(record) if each.start_ts == row.start_ts])
+    remove(record, [stored for stored in rows(record) if stored.start_ts == row.start_ts])
     unknown = forget_outcome(without_settling(record), row)
     assert not judge(unknown).counts
     assert set(judge([*unknown, Settled(row.commit_ts, {row.start_ts: row.commit_ts}, [])]).counts) == {MISSING}
@@ -211,7 +213,7 @@ def test_a_difference_in_a_key_of_an_unknown_commit_is_unknown(record):
 def test_only_the_newest_write_of_a_key_explains_its_wrong_restore(record, place, counts):
     restored = of(record, Restored)[-1]
     restored.since = of(record, Began)[0].ts
-    view = next(each for each in restored.views if each.values)
+    view = next(view for view in restored.views if view.values)
     key = next(iter(view.values))
     view.values[key] = OTHER_VALUE
     commits = {row.commit_ts: row for row in rows(record) if row.key == key and 0 < row.commit_ts <= restored.ts}
@@ -221,7 +223,7 @@ def test_only_the_newest_write_of_a_key_explains_its_wrong_restore(record, place
 
 @pytest.mark.parametrize("lost", [Complete, Restored, Announced])
 def test_a_record_that_shows_too_little_is_unknown(record, lost):
-    assert judge([each for each in record if not isinstance(each, lost)]).valid == "unknown"
+    assert judge([entry for entry in record if not isinstance(entry, lost)]).valid == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -244,8 +246,8 @@ def relations(folder):
     assert (set(verdict.counts), verdict.details["missing_writes"]) == ({MISSING}, 44)
     history = History.from_ops([Op(0, 0, 0, INVOKE, "read"), Op(0, 1, 0, OK, "read")])
     record = RunRecord(history, {"TiKV": ["9.0.0-beta.2"]}, folder=RunFolder(folder))
-    labels = [recognise_anomaly(each, record, {}) for each in verdict.anomalies]
-    return {(each.id, each.relation) for each in labels}
+    labels = [recognise_anomaly(anomaly, record, {}) for anomaly in verdict.anomalies]
+    return {(label.id, label.relation) for label in labels}
 
 
 def test_the_story_has_the_flushes_of_the_store_that_announced_too_much():
@@ -303,7 +305,7 @@ def label_on(version, anomaly, folder=None):
 
 def overwritten(record, name, *, entries_later=0, keeps_rows=False):
     """Give the fullest file this name, and let a later flush write it again."""
-    first = max(of(record, Flushed), key=lambda each: len(each.rows))
+    first = max(of(record, Flushed), key=lambda flush: len(flush.rows))
     first.file = name
     record.insert(record.index(first) + 1 + entries_later, replace(first, rows=first.rows if keeps_rows else []))
 
@@ -313,7 +315,7 @@ WITHOUT_PD = "0000000000000000-06A0000000000001-06A0000000000001-06A000000000000
 
 @pytest.mark.parametrize("is_announced", [False, True])
 def test_the_writes_of_overwritten_metadata_are_missing_and_no_store_is_blamed(record, is_announced):
-    first = max(of(record, Flushed), key=lambda each: len(each.rows))
+    first = max(of(record, Flushed), key=lambda flush: len(flush.rows))
     until_last = record.index(of(record, Announced)[-1]) - record.index(first) - 1
     overwritten(record, WITHOUT_PD, entries_later=until_last if is_announced else 0)
     (anomaly,) = judge(record).anomalies

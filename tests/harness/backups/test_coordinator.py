@@ -138,10 +138,10 @@ def test_garbage_collection_stays_below_the_safe_points_of_the_stores():
 @pytest.mark.parametrize("upgrades", [False, True])
 def test_with_an_upgrade_the_last_restore_begins_with_the_first_backup(upgrades):
     record = carry_out(lambda _: asyncio.sleep(300), upgrades=upgrades)
-    kinds = [each.what for each in record if isinstance(each, backups.Summed)]
+    kinds = [entry.what for entry in record if isinstance(entry, backups.Summed)]
     assert (kinds.count("full backup") == 1) == upgrades
     assert (kinds.count("increment") <= 8) == upgrades
-    assert sum(isinstance(each, backups.Restored) for each in record) > 5
+    assert sum(isinstance(entry, backups.Restored) for entry in record) > 5
     assert isinstance(record[-1], Complete)
 
 
