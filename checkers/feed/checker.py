@@ -40,7 +40,7 @@ class FeedChecker:
     """Checks the promises of the change feed.
 
     Args:
-        entries: those of ``feed.jsonl``.
+        entries: the entries of ``feed.jsonl``.
         bank_total: the money in all accounts, if the workload is the bank.
     """
 
@@ -241,7 +241,11 @@ class _Reading:
 
     def _why_incomplete(self, resolved_ts: int, slowest_key: str) -> str:
         if left := self._counts["unjudged"]:
-            followed = (each for each in self._open.values() if each.opened.start <= slowest_key < each.opened.end)
+            followed = (
+                subscription
+                for subscription in self._open.values()
+                if subscription.opened.start <= slowest_key < subscription.opened.end
+            )
             slowest = next(followed, f"the range from key {slowest_key}" if slowest_key else "the first range")
             return f"the change feed did not reach {count(left, 'commit')}: {slowest} stands at {resolved_ts}"
         if not self._is_complete:

@@ -34,7 +34,7 @@ def now_s() -> float:
 class FeedConnection:
     """The client, the record and the tasks of a subscriber.
 
-    With ``false_starts``, the client must have that ability, and some subscriptions get one.
+    With ``false_starts``, some subscriptions begin with a ``FalseStart``. The client must then support that.
 
     Attributes:
         name_at: returns the name of the store at an address.

@@ -62,7 +62,7 @@ class FeedWatch(RecordsCommits):
                 record,
                 others_may_collect=choice.real_tikv and not choice.new_servers,
                 name_at=facilities_of(run.cluster).name_at,
-                # They aim at races in the store, so a user's cluster gets none.
+                # False starts provoke races in the store, so a user's cluster gets none.
                 false_starts=Streams(self.spec.seed)("false starts") if choice.real_tikv and choice.owned else None,
             )
             self._subscriber = Subscriber(connection, Streams(self.spec.seed)("change feed"), hold)

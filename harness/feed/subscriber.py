@@ -46,7 +46,7 @@ class Subscriber:
     No method raises an error: a failure ends the record with ``Stuck``.
 
     Attributes:
-        is_main_phase: the caller clears it. The subscriber then stops disturbing itself.
+        is_main_phase: the caller clears it. The subscriber then drops no more subscriptions, and starts no late ones.
     """
 
     def __init__(self, connection: FeedConnection, draw: Stream, hold: ServiceSafePoint | None) -> None:
@@ -154,7 +154,7 @@ class Subscriber:
             return f"{stands}, and has no initialized subscription ({piece.error or SILENT})"
         if not piece.locks:
             return f"{stands}, although no lock was found there"
-        lock = min(piece.locks, key=lambda each: each.start_ts)
+        lock = min(piece.locks, key=lambda lock: lock.start_ts)
         return (
             f"{stands}, behind the lock of transaction {lock.start_ts} on {_shown(lock.key)}, "
             f"whose primary is {_shown(lock.primary)}"
@@ -195,7 +195,7 @@ class Subscriber:
                     piece.locks = await self._connection.store.resolve_expired(piece.start, piece.end)
 
     async def _drop_one(self) -> None:
-        """Drop a subscription; mostly the youngest, so that the others live long enough to hear a deposed leader."""
+        """Drop a subscription; mostly the newest, so that the others last long enough to meet a deposed leader."""
         working = [piece for piece in self._follower.pieces if piece.has_resolved]
         if not working or not self.is_main_phase:
             return

@@ -24,7 +24,7 @@ def spec(workload="bank", **options):
 
 
 def not_valid(results):
-    return {each.checker: each.valid for each in results.verdicts if each.valid is not True}
+    return {verdict.checker: verdict.valid for verdict in results.verdicts if verdict.valid is not True}
 
 
 @pytest.mark.long

@@ -30,7 +30,7 @@ class Guest(Layer):
         )
 
     def all(self, kind):
-        return [each for each in self.entries if isinstance(each, kind)]
+        return [entry for entry in self.entries if isinstance(entry, kind)]
 
     async def hold_garbage(self, service, ts, seconds):
         self.holds.append((ts, seconds))
@@ -105,8 +105,8 @@ async def test_no_subscription_begins_below_an_earlier_limit_of_garbage_collecti
             limit = guest.subscriber.recording().garbage_limit
             seen = len(guest.all(Opened))
             await asyncio.sleep(0.1)
-            assert all(each.checkpoint > limit for each in guest.all(Opened)[seen:])
-    assert any(each.is_late for each in guest.all(Opened))
+            assert all(opened.checkpoint > limit for opened in guest.all(Opened)[seen:])
+    assert any(opened.is_late for opened in guest.all(Opened))
 
 
 @on_cluster
@@ -116,7 +116,7 @@ async def test_the_record_has_the_safe_point_of_others_but_not_their_data(cluste
     async with following(cluster, lambda message: message._replace(rows=[*message.rows, foreign])) as guest:
         await asyncio.sleep(2)
     assert guest.entries[0] == SafePoint(5)
-    assert {row.kind for each in guest.all(Received) for row in each.rows} == {"initialized"}
+    assert {row.kind for message in guest.all(Received) for row in message.rows} == {"initialized"}
 
 
 @on_cluster
@@ -144,5 +144,5 @@ async def test_some_subscriptions_get_false_starts_of_each_kind_and_length(clust
     connection = FeedConnection(store, FeedRecord(PREFIX, print), others_may_collect=False, false_starts=Streams(1)())
     firsts = [first for _ in range(300) for first in await connection.subscribe(b"a", b"b", 1)]
     assert 50 < len(firsts) < 150
-    assert {each.ending for each in firsts} == {"region", "request", "stream"}
-    assert {len(str(each.after_us)) for each in firsts} == {1, 2, 3, 4, 5}
+    assert {first.ending for first in firsts} == {"region", "request", "stream"}
+    assert {len(str(first.after_us)) for first in firsts} == {1, 2, 3, 4, 5}
