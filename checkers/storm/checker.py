@@ -1,4 +1,4 @@
-"""The checker ``storm``, which reads ``storm.jsonl``. The checker ``progress`` judges the parked ranges."""
+"""The checker ``storm``, which reads ``storm.jsonl``. The checker of stalls judges the ranges that did not heal."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.records.storm.entries import STORM_RECORD, RangeProgram, read_storm
 
-# The fields identify an event, which all replicas log, and log again after a restart.
+# For each event, its words in the log and the fields that identify it. All replicas log it, and again after a restart.
 _LOGGED: Final = {
     "merges": (b'["execute CommitMerge"]', (b"region_id", b"index")),
     "rollbacks": (b"cmd_type: RollbackMerge", (b"region_id", b"index")),
@@ -44,15 +44,15 @@ class StormChecker:
             return Verdict(STORM, "unknown", note=f"the history was given without its {STORM_RECORD.name}")
         programs, failure = read_storm(self._folder)
         found = FoundAnomalies()
-        for comparison in (each for program in programs for each in program.comparisons):
+        for comparison in (comparison for program in programs for comparison in program.comparisons):
             add_difference(found, comparison)
-        for each in (each for program in programs for each in program.serving):
+        for replica in (served for program in programs for served in program.serving):
             text = (
-                f"the replica of region {each.region} on {printable(each.store)} served a read at a new timestamp, "
-                f"although its range had taken a write after the removal of that peer {each.peer}."
+                f"the replica of region {replica.region} on {printable(replica.store)} served a read at a new "
+                f"timestamp, although its range had taken a write after the removal of that peer {replica.peer}."
             )
-            facts = Facts(nodes=(each.store,), regions=(each.region,))
-            add_timed(found, "serving-removed-replica", text, each.time, each.time, facts=facts)
+            facts = Facts(nodes=(replica.store,), regions=(replica.region,))
+            add_timed(found, "serving-removed-replica", text, replica.time, replica.time, facts=facts)
         details = _totals(programs) | _logged_events(self._folder)
         details[MEASURED] = _summary(details)
         doubt = failure or _why_unhealed(details, history)
@@ -61,16 +61,16 @@ class StormChecker:
 
 
 def _totals(programs: Sequence[RangeProgram]) -> dict[str, Any]:
-    steps = [step for each in programs for step in each.steps]
+    steps = [step for program in programs for step in program.steps]
     return {
         "programs": len(programs),
-        "outcomes": dict(Counter(each.outcome for each in programs)),
-        "suspects": sum(bool(each.obstacles) for each in programs),
+        "outcomes": dict(Counter(program.outcome for program in programs)),
+        "suspects": sum(bool(program.obstacles) for program in programs),
         "steps": len(steps),
         "steps_done": sum(not step.failure for step in steps),
-        "disturbed": sum(each.disturbed for each in programs),
-        "removed": sum(each.removed for each in programs),
-        "compared": sum(any(comparable(comparison)) for each in programs for comparison in each.comparisons),
+        "disturbed": sum(program.disturbed for program in programs),
+        "removed": sum(program.removed for program in programs),
+        "compared": sum(any(comparable(comparison)) for program in programs for comparison in program.comparisons),
     }
 
 
@@ -103,7 +103,7 @@ def _logged_events(folder: RunFolder) -> dict[str, int]:
                             events.add((name, *ids))
         except OSError:
             return {}
-    return {name: sum(each[0] == name for each in events) for name in _LOGGED} if events else {}
+    return {name: sum(event[0] == name for event in events) for name in _LOGGED} if events else {}
 
 
 def _summary(totals: dict[str, Any]) -> str:

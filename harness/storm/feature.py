@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 _REPLICAS_PER_CORE: Final = 24  # with more, many steps are late
 _MOST_RANGES: Final = 64  # by default; one Python process drives all
-_LOOK_S: Final = 0.2
+_POLL_S: Final = 0.2
 _NEMESES: Final = nemeses_where(lambda row: row.fits_storm)
 
 
@@ -162,7 +162,7 @@ class StormRanges(RecordedCheck):
         return unless(main, lambda: self._is_over)
 
     def nemesis_ops(self) -> NemesisOps:
-        return {STORM: lambda op: carry_out(op, self._blow(), lambda _: "")}
+        return {STORM: lambda op: carry_out(op, self._run_ranges(), lambda _: "")}
 
     def limit_safe_point(self, ts: int) -> int:
         self._ground.safe_point = max(self._ground.safe_point, ts)
@@ -175,7 +175,7 @@ class StormRanges(RecordedCheck):
         if any("dead" in effect.holds_down.values() for effect in effects):
             self._ground.last_death = self._ground.clock.now()
 
-    async def _blow(self) -> Performed:
+    async def _run_ranges(self) -> Performed:
         """Run all ranges until the main phase ends."""
         workload = self._workload
         streams = Streams(self.spec.seed).below(STORM)
@@ -204,7 +204,7 @@ class StormRanges(RecordedCheck):
                 if now - since > self._timers.bound_ms * MILLISECOND:
                     self.run.warn(f"the storm ended early, at {instant(now)}, because range {number} had not healed")
                     return
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
 
     # The check and the report.
 

@@ -30,7 +30,7 @@ class Storms(DeepRun):
     name = STORM
     title = "storms"
     theme_phrase = ""
-    shortest_s = 90  # its programs take long to reach their traps
+    shortest_s = 90  # its programs take long to reach the states in which bugs show
     overhead_s = 50  # its last programs and its probes follow the time limit
 
     def offer(self, sample: RoundOrder, plan: Plan, nemeses: Sequence[str]) -> Offer:

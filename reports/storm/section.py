@@ -30,11 +30,12 @@ _TEMPLATE: Final = """
 <table class="numeric"><tbody>
 {% for number, words in rows %}<tr><td>{{ words }}</td><td>{{ number }}</td></tr>{% endfor %}
 </tbody></table>
-{% for each in suspects %}
-<h3>Range {{ each.range }}, from {{ instant(each.start) }}:
-{{ "stayed parked" if each.outcome == "parked" else "parked, and caught up later" }}</h3>
-<p><code>{{ each.program }}</code></p>
-<p>Its stores, from 1 on: {{ each.stores | join(", ") }}. When it was parked: {{ each.obstacles | join("; ") }}.</p>
+{% for program in suspects %}
+<h3>Range {{ program.range }}, from {{ instant(program.start) }}:
+{{ "stayed parked" if program.outcome == "parked" else "parked, and caught up later" }}</h3>
+<p><code>{{ program.program }}</code></p>
+<p>Its stores, from 1 on: {{ program.stores | join(", ") }}. When it was parked: {{
+    program.obstacles | join("; ") }}.</p>
 {% endfor %}
 {% if hidden > 0 %}<p class="caption">storm.jsonl has {{ hidden }} more that were parked.</p>{% endif %}
 """
@@ -45,8 +46,8 @@ def storm_sections(results: Results, folder: RunFolder) -> list[Section]:
     if MEASURED not in (details := results.details_of(STORM)):
         return []
     numbers = {**details, **details["outcomes"]}
-    suspects = [each for each in read_storm(folder).programs if each.obstacles]
-    suspects.sort(key=lambda each: each.outcome != "parked")
+    suspects = [program for program in read_storm(folder).programs if program.obstacles]
+    suspects.sort(key=lambda program: program.outcome != "parked")
     values = {
         "rows": [(f"{numbers[name]:,}", words) for name, words in _ROWS.items() if name in numbers],
         "suspects": suspects[:_SHOWN],

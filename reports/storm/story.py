@@ -18,17 +18,17 @@ def add_programs(story: Story, record: StormRecord, time: int) -> None:
     if not programs:
         return
     story.touching = [*map(_as_fault, programs), *story.touching]
-    story.coinciding = [each for each in story.coinciding if each.kind != STORM]
+    story.coinciding = [fault for fault in story.coinciding if fault.kind != STORM]
     where = f"range {programs[0].range}"
     steps = [
-        Step(each.time, STORM, printable(each.text), where, printable(each.failure))
-        for each in programs[0].steps
-        if each.time <= time
+        Step(step.time, STORM, printable(step.text), where, printable(step.failure))
+        for step in programs[0].steps
+        if step.time <= time
     ]
     story.steps = sorted([*story.steps, *steps], key=lambda step: step.time)
 
 
-def _as_fault(each: RangeProgram) -> StoryFault:
-    stores = ", ".join(f"{number} is {name}" for number, name in enumerate(each.stores, start=1))
-    sentence = f"Range {each.range} ran '{each.program}' from {instant(each.start)} on, where {stores}."
+def _as_fault(program: RangeProgram) -> StoryFault:
+    stores = ", ".join(f"{number} is {name}" for number, name in enumerate(program.stores, start=1))
+    sentence = f"Range {program.range} ran '{program.program}' from {instant(program.start)} on, where {stores}."
     return StoryFault(STORM, printable(sentence, _TEXT))

@@ -42,13 +42,13 @@ class RangeProgram(msgspec.Struct, tag="program"):
 
     Attributes:
         stores: the names of the stores, in the order of the program's numbers.
-        regions: all that the range had meanwhile.
+        regions: the ids of all regions that the range had during the program.
         disturbed: how many Raft messages its faults have lost or held.
         obstacles: why the range was parked; empty if it never was.
-        replicas: the states of that moment, by region and store.
+        replicas: the states of the replicas when the range was parked, by region and store.
         comparisons: of the records of the replicas, once they had caught up.
         removed: how many replicas the range had lost by then, since the last program.
-        serving: those of them that still served a read.
+        serving: the removed replicas that still served a read.
     """
 
     range: int
@@ -78,8 +78,10 @@ class StormRecord(NamedTuple):
 
     def leading_to(self, regions: Collection[int], time: int) -> list[RangeProgram]:
         """Return the last programs that the ranges of these regions began up to a time, the latest first."""
-        ranges = {each.range for each in self.programs if each.regions.intersection(regions)}
-        return [each for each in reversed(self.programs) if each.range in ranges and each.start <= time][:_LAST]
+        ranges = {program.range for program in self.programs if program.regions.intersection(regions)}
+        return [program for program in reversed(self.programs) if program.range in ranges and program.start <= time][
+            :_LAST
+        ]
 
 
 def read_storm(folder: Folder | None) -> StormRecord:

@@ -88,7 +88,7 @@ def test_a_removed_replica_is_an_anomaly_only_if_it_serves(folder, program, answ
     Undead().blow(folder, program, seconds=2)
     found = verdict(folder)
     assert found.valid is valid
-    assert {each.name for each in found.anomalies} == (set() if valid else {"serving-removed-replica"})
+    assert {anomaly.name for anomaly in found.anomalies} == (set() if valid else {"serving-removed-replica"})
 
 
 def test_drawn_programs_on_sound_regions_are_valid(folder):

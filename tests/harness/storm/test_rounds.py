@@ -23,18 +23,18 @@ def recipes(rounds, workload=None, **given):
     tally, _ = surveyed(workload, given)
     for number in range(rounds):
         tally.rounds.append(Round(number + 1, draw_next(tally), ExitCode.VALID, testing_s=90))
-    return [each.recipe for each in tally.rounds]
+    return [played.recipe for played in tally.rounds]
 
 
 def test_the_third_round_is_a_storm_and_a_later_one_has_five_replicas():
     drawn = recipes(14)
     assert drawn[2].workload == "storm"
-    assert [each.options["replicas"] for each in drawn if each.workload == "storm"] == [3, 5]
+    assert [recipe.options["replicas"] for recipe in drawn if recipe.workload == "storm"] == [3, 5]
 
 
 @pytest.mark.parametrize("given", [{"workload": "bank"}, {"nemesis": ("kill",)}, {"commit": "async"}, {"kv": 3}])
 def test_a_search_for_something_else_has_no_storm(given):
-    assert "storm" not in {each.workload for each in recipes(4, **given)}
+    assert "storm" not in {recipe.workload for recipe in recipes(4, **given)}
 
 
 @pytest.mark.parametrize(
