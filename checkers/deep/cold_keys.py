@@ -1,8 +1,10 @@
 """Compares each read of the cold keys of a deep run with the writes before it.
 
-The steps are operations of the nemesis, and never overlap. ``harness.features.deep.cold_keys`` carries them out. A
-write with an error may have happened or may still happen, for each of its keys, until a later write of that key
-succeeds: that one began later, so the two conflict. A step with an error proves nothing else.
+The steps are operations of the nemesis, and never overlap. ``harness.deep.cold_keys`` carries them out. A failed write
+may have happened, or may still happen, on each of its keys. That ends when a later write of the key succeeds, because
+the two conflict. A step with an error proves nothing else.
+
+Cold keys are rarely written keys beside the workload, which show whether compactions damage old data.
 """
 
 from __future__ import annotations
@@ -42,10 +44,7 @@ class ColdKeyLedger:
         self._lone_puts: deque[Op] = deque(maxlen=_RECENT_PUTS)  # the successful ones, the newest first
 
     def observe(self, op: Op) -> list[FindingWithFacts]:
-        """Track an invocation or completion on the cold keys; return a finding for each newly seen wrong value.
-
-        Cold keys are rarely written keys beside the workload, which show whether compactions damage old data.
-        """
+        """Track an invocation or completion on the cold keys; return a finding for each newly seen wrong value."""
         step = op.value
         succeeded = "ts" in op.value and op.error is None
         if step["do"] in ("put", "delete"):
@@ -87,7 +86,7 @@ class ColdKeyLedger:
         return [(CHANGED, [due.index, read.index], text, naming(LONE_KEY, at=[ts, due.value["commit_ts"]]))]
 
     def _explain(self, read: Op, key: int, version: int) -> FindingWithFacts:
-        allowed = either([_in_words(each) for each in sorted(self._allowed.get(key, {ABSENT}))])
+        allowed = either([_in_words(candidate) for candidate in sorted(self._allowed.get(key, {ABSENT}))])
         text = f"{_reader(read)} found {_in_words(version)} in cold key {key}, and not {allowed}"
         if (write := self._written.get(key)) is None:
             return CHANGED, [read.index], text, naming(key)
@@ -107,29 +106,19 @@ def _in_words(version: int) -> str:
 
 
 def steps_of(history: History) -> list[Op]:
-    """Return the invocations and completions of all operations on the cold keys.
-
-    Cold keys are rarely written keys beside the workload, which show whether compactions damage old data.
-    """
+    """Return the invocations and completions of all operations on the cold keys."""
     return [op for op in history.nemesis_ops() if op.f == COLD_KEYS] if COLD_KEYS in history.f_names else []
 
 
 def find_changed_keys(history: History) -> Iterator[Finding]:
-    """Yield a finding for the first read of each cold key's version that the writes before it do not allow.
-
-    Cold keys are rarely written keys beside the workload, which show whether compactions damage old data.
-    """
+    """Yield a finding for the first read of each cold key's version that the writes before it do not allow."""
     ledger = ColdKeyLedger()
     for op in steps_of(history):
         yield from ledger.observe(op)
 
 
 def what_was_missed(steps: list[Op]) -> str:
-    """Return a warning if the cold keys were never written, or not read at the end; else an empty string.
-
-    Cold keys are rarely written keys beside the workload, which show whether compactions damage old data. ``steps`` has
-    the operations on them.
-    """
+    """Return a warning if ``steps`` never wrote the cold keys, or did not read them at the end; else empty."""
     done = [op for op in steps if "ts" in op.value and op.error is None]
     if not any(op.value["do"] == "put" for op in done):
         return f"the cold keys could not be written in {count(len(steps) // 2, 'step')}"

@@ -1,7 +1,7 @@
 """Cold keys: a deep run in Docker keeps old data beside its workload, and reads it again.
 
 A workload overwrites its keys before a bug in a compaction or in garbage collection can show. The cold keys are written
-first. Ballast then pushes them to the lowest level of RocksDB, and lets a level above it appear. So each later change
+first. Filler data (ballast) then pushes them to RocksDB's lowest level, and fills a level above. So each later change
 of a cold key lies above its older version, and passes compactions that see only one of the two.
 """
 
@@ -52,8 +52,9 @@ READS: Final[tuple[Step, ...]] = (
     {"do": "scan", "from": "follower"},
     {"do": "get", "replica": 2},
 )
-# Keys of ballast, with 255 bytes each. Those at the start exceed ``max-bytes-for-level-base`` of tikv-deep.toml. Those
-# of a round fill a level more slowly than the safe point passes a change, and then overwrite the oldest ones.
+# Numbers of ballast keys, with 255 bytes each. The first ballast exceeds ``max-bytes-for-level-base`` of
+# tikv-deep.toml. The ballast of the rounds fills a level more slowly than the safe point passes a change, and then
+# overwrites the oldest ballast.
 FIRST_BALLAST: Final = (200,) * 8
 ROUND_BALLAST: Final = 48
 ALL_BALLAST: Final = 2_400
@@ -203,7 +204,7 @@ class Steps(Interleaved):
         self._ids = ids
         self._pause_ns = pause_ns
         self._began = 0
-        self._lone_ns = 0  # what the last steps on the lone key took; the next pause is shorter by that
+        self._lone_ns = 0  # the duration of the last steps on the lone key; the next pause is shorter by it
         self._step, self._is_needed = next(steps)
 
     def value(self, now: int) -> Step:
@@ -213,7 +214,12 @@ class Steps(Interleaved):
 
     def complete(self, op: Op) -> int:
         """Move to the next step, unless this one failed and must succeed. Return the pause before it, in ns."""
-        pause_ns = PAUSE_NS if op.error else 0 if self._is_needed else self._pause_ns
+        if op.error:
+            pause_ns = PAUSE_NS
+        elif self._is_needed:
+            pause_ns = 0
+        else:
+            pause_ns = self._pause_ns
         if not (op.error and self._is_needed):
             self._step, self._is_needed = next(self._steps, QueuedStep({}))
         if op.value["do"] in LONE_STEPS:

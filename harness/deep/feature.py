@@ -42,9 +42,9 @@ _WIDER_WORKLOADS: Final = {"bank": {"accounts": 40, "total": 4000}}
 _TICKS_MS: Final = (200, 200, 200, 600)  # a restart fits into the long one's lease, but its elections take much time
 _LONG_TICKS_FROM_NS: Final = 180 * SECOND  # a shorter run has no time for slow elections
 _MODES: Final = ("locks", "commit", "read-from")
-_LIMIT_LATENCY: Final = ("recovery",)  # these workloads hold the speed of the cluster against a limit
-# How long a leader must be away to lose its office for certain. An election begins after at most 20 ticks, which is
-# 20 s with TiKV's default; PD's leader has a lease of 5 s.
+_LIMIT_LATENCY: Final = ("recovery",)  # these workloads compare the latency of the cluster with a limit
+# How long a leader must be away to be replaced for certain. An election begins after at most 20 ticks, which is 20 s
+# with TiKV's default; PD's leader has a lease of 5 s.
 _ELECTION_TICKS: Final = 20
 _ELECTION_MARGIN_MS: Final = 4_000
 _USUAL: Final = ElectionTimes(region_ms=25_000, pd_ms=10_000)

@@ -16,7 +16,7 @@ _OLDEST: Final = LEAST_REACH_MS // 2 << LOGICAL_BITS  # the age of a safe timest
 
 
 async def split_off(key: bytes, faults: Faults) -> None:
-    """Give a key its own region. If PD refuses, the key only shows less."""
+    """Give a key its own region. If PD refuses, the run goes on, and the key can reveal fewer bugs."""
     for border in (key, key + b"~"):
         await attempt(faults.split_region(border))
 

@@ -97,7 +97,7 @@ def run_with(tmp_path, monkeypatch):
 
 
 def verdicts(finished):
-    return [each.valid for each in finished.results.verdicts if each.checker == NAME]
+    return [verdict.valid for verdict in finished.results.verdicts if verdict.checker == NAME]
 
 
 def found(*steps):

@@ -31,7 +31,7 @@ def test_deep_is_a_set_of_defaults():
     assert (spec.locks, spec.commit, spec.read_from, spec.value_size, spec.docker.kv) == (*["mixed"] * 4, 4)
     own = make_spec("bank", deep=True, commit="two-phase", value_size="none", kv=3, **DOCKER)
     assert (own.commit, own.padded_to, own.docker.kv) == ("two-phase", "", 3)
-    assert [parse(each.command_line()) for each in (spec, own)] == [spec, own]
+    assert [parse(variant.command_line()) for variant in (spec, own)] == [spec, own]
     plan_run(make_spec("tso", deep=True))  # it has no transactions
 
 
@@ -85,9 +85,9 @@ def test_faults_at_a_leader_outlast_an_election():
         plans = [
             plan_run(make_spec("bank", nemesis="partition,kill,pause", seed=seed, **options)) for seed in range(20)
         ]
-        faults = [each for plan in plans for each in plan.schedule.faults if each.stop < 59 * SECOND]
+        faults = [fault for plan in plans for fault in plan.schedule.faults if fault.stop < 59 * SECOND]
         aims = ("region-leader", "pd-leader", "one")
-        return [min(each.duration for each in faults if each.plan["on"] == aim) // SECOND for aim in aims]
+        return [min(fault.duration for fault in faults if fault.plan["on"] == aim) // SECOND for aim in aims]
 
     assert shortest(deep=True) == [8, 10, 1]
     assert max(shortest()) < 4

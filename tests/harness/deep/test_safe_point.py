@@ -45,8 +45,10 @@ def test_no_timestamp_in_use_is_ever_below_the_safe_point(steps):
             running[process] = ts
         before, collected = collected, safe_point.advance(now)
         assert before <= collected
-        for each, start_ts in running.items():
-            assert collected <= safe_point.bounds_of(each).oldest_ts <= start_ts - (STALENESS_MS << LOGICAL_BITS)
+        for open_process, start_ts in running.items():
+            assert (
+                collected <= safe_point.bounds_of(open_process).oldest_ts <= start_ts - (STALENESS_MS << LOGICAL_BITS)
+            )
         assert all(collected < start_ts for until, start_ts in ended if until >= now)
 
 
@@ -120,7 +122,7 @@ def test_the_bounds_of_each_operation_reach_its_client_process():
             clients = [await pool.open_client(process) for process in oldest]
 
             async def refused():
-                done = [await each.invoke(Op(0, 0, each.process, INVOKE, "snapshot", 15)) for each in clients]
+                done = [await client.invoke(Op(0, 0, client.process, INVOKE, "snapshot", 15)) for client in clients]
                 return [op.error_word == "too-old" for op in done]
 
             assert await refused() == [False, True]
