@@ -132,7 +132,7 @@ class OldEpoch:
             used = [now]
         if not Counter(map(repr, used)) <= Counter(map(repr, undecided)):
             return False
-        self._undecided[key] = [each for each in undecided if each not in used]
+        self._undecided[key] = [written for written in undecided if written not in used]
         return True
 
 

@@ -66,7 +66,7 @@ class Epoch:
         self._parts = 0
 
     def observe(self, op: Op) -> None:
-        """Count a history entry of this epoch (a segment of a long run), and track which operations are open.
+        """Count a history entry of this epoch, and track which operations are open.
 
         Also keep the operations of unknown outcome, and the successful reads of all keys at the epoch's end.
         """
@@ -102,7 +102,7 @@ class Runtime(Protocol):
         ...
 
     def readback(self, epoch: Epoch) -> Generator:
-        """Return a generator of reads that verify the acknowledged commits of a finished epoch (segment of the run)."""
+        """Return a generator of reads that verify the acknowledged commits of a finished epoch."""
         ...
 
     def seal(self, epoch: Epoch) -> None:
@@ -118,7 +118,7 @@ class Chain:
     """Generates the load of a run epoch by epoch. Until the first epoch ends, the run is like one without epochs.
 
     Attributes:
-        is_long: whether the first border has begun.
+        is_long: whether the change from the first epoch to the second has begun.
     """
 
     def __init__(self, workload: InEpochs, sizes: Sizes, threads: int, runtime: Runtime, rereads: Rereads) -> None:
@@ -136,14 +136,14 @@ class Chain:
         self.is_long = False
 
     def load(self, first: Generator) -> Generator:
-        """Use ``first`` for the workload's operations in the first epoch (segment of the run), and return ``self``."""
+        """Use ``first`` for the workload's operations in the first epoch, and return ``self``."""
         self._current.load = first
         return self
 
     def next(self, ctx: Context) -> NextOp:
         """Return the workload's next operation, or a signal to wait.
 
-        When the current epoch (segment of the run) has had enough operations, set up the next one and switch to it.
+        When the current epoch has had enough operations, set up the next one and switch to it.
         """
         if not ctx.free:
             return PENDING
@@ -194,7 +194,7 @@ class Chain:
         )
 
     def _task(self, ctx: Context, most: float) -> NextOp:
-        """Return the next read that verifies an ended epoch (segment of the run); None if all are done.
+        """Return the next read that verifies an ended epoch; None if all are done.
 
         These reads fetch the epoch's final state, confirm its acknowledged commits, or later sample its keys again.
 
@@ -220,7 +220,7 @@ class Chain:
         return answer
 
     def with_upkeep(self, main: Generator) -> Generator:
-        """Return ``main`` mixed with the operations that maintain epochs (segments of the run), until ``main`` ends.
+        """Return ``main`` mixed with the operations that maintain epochs, until ``main`` ends.
 
         They set up the next epoch, read all keys of one that has ended, and reread older ones.
         """
@@ -241,7 +241,7 @@ class Chain:
     def ending(self) -> Generator:
         """Return the generator for the phase after the faults.
 
-        It reads the final state of each unfinished epoch (segment of the run), then rereads samples of old ones.
+        It reads the final state of each unfinished epoch, then rereads samples of old ones.
         """
         self._tasks.append(self._closing(self._current))
         steps: list[Callable[[Context], Generator]] = [self._rereads.at_end]
@@ -262,7 +262,7 @@ class Chain:
         return Modified(sequence(), next_op)
 
     def observe(self, op: Op) -> None:
-        """Pass a client's history entry to its epoch (segment of the run).
+        """Pass a client's history entry to its epoch.
 
         The completion of a set-up or a verifying read also goes to the generator that issued it.
         """

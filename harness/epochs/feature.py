@@ -31,8 +31,8 @@ from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
 BACKLOG: Final = 3  # epochs that wait for their check, or are in it; with more, the load slows down
 SLOW_GAP_NS: Final = 20 * MILLISECOND  # the least time between two operations of a slowed load
 SLOWDOWN: Final = 4  # the rate of a slowed load is divided by this, so that the checks catch up
-LOOK_EVERY_S: Final = 120.0  # at the first epoch, which may last for hours
-LOOK_PAUSE: Final = 4  # the pause after a look is this multiple of its duration
+EARLY_CHECK_EVERY_S: Final = 120.0  # between two checks of the unfinished first epoch, which may last for hours
+EARLY_CHECK_PAUSE: Final = 4  # the pause after such a check is this multiple of its duration
 ANNOUNCED: Final = 10  # epochs with an anomaly
 _FINDING: Final = 500  # characters
 
@@ -57,7 +57,7 @@ class Epochs(Feature):
         self.chain = Chain(workload, sizes_of(spec, workload.weight()), spec.concurrency, self, self._rereads)
         self._announced: set[int] = set()
         self._operations = 0  # of the epochs that were judged
-        self._next_look = time.monotonic() + LOOK_EVERY_S if is_planned_long(spec) else math.inf
+        self._next_early_check = time.monotonic() + EARLY_CHECK_EVERY_S if is_planned_long(spec) else math.inf
         self._slowed_ns = self._slowed_until = 0
         return True
 
@@ -88,19 +88,20 @@ class Epochs(Feature):
     def tick(self, recorded_until: int) -> None:
         """Collect the outcomes of background checks, and now and then start a check of the unfinished first epoch."""
         self._checks.poll()
-        if not self.chain.is_long and (now := time.monotonic()) >= self._next_look:
-            self._next_look = math.inf
+        if not self.chain.is_long and (now := time.monotonic()) >= self._next_early_check:
+            self._next_early_check = math.inf
             self._checks.submit(
-                EpochJob(0, is_sealed=False), partial(self._on_look, now, self.recorder.written[0] // 2)
+                EpochJob(0, is_sealed=False), partial(self._on_early_check, now, self.recorder.written[0] // 2)
             )
 
-    def _on_look(self, begun: float, operations: int, outcome: EpochOutcome) -> None:
+    def _on_early_check(self, begun: float, operations: int, outcome: EpochOutcome) -> None:
         if not outcome.error:
             self._watcher.judged(operations)
         if outcome.finding:
             self._announce(0, outcome.finding)
         else:
-            self._next_look = time.monotonic() + max(LOOK_EVERY_S, LOOK_PAUSE * (time.monotonic() - begun))
+            pause_s = max(EARLY_CHECK_EVERY_S, EARLY_CHECK_PAUSE * (time.monotonic() - begun))
+            self._next_early_check = time.monotonic() + pause_s
 
     def _announce(self, number: int, finding: str) -> None:
         if number in self._announced:
@@ -119,7 +120,7 @@ class Epochs(Feature):
     def readback(self, epoch: Epoch) -> Generator:
         """Return a generator of reads that verify a share of an epoch's acknowledged commits.
 
-        An epoch is a segment of a long run. Without a real TiKV there are no reads. With tikv-client, the epoch is
+        Without a real TiKV there are no reads. With tikv-client, the epoch is
         checked first, and all commits are verified if it has an anomaly.
         """
         is_suspect = self.spec.client == "tikv-client"

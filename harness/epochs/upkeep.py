@@ -126,7 +126,7 @@ class Rereads:
             self._closed.append(number)
 
     def at_border(self, ctx: Context) -> Generator:
-        """Return a generator that rereads old keys when a new epoch (segment of the run) begins; empty if not due.
+        """Return a generator that rereads old keys when a new epoch begins; empty if not due.
 
         It samples the first epoch and a few random finished ones. Each read has one attempt.
         """
@@ -141,7 +141,8 @@ class Rereads:
     def at_end(self, ctx: Context) -> Generator:
         """Return the final reads of old epochs from all parts of the run. Each read is retried until it succeeds."""
         others = sorted(number for number in self._closed if number)
-        chosen = [(number, READS) for number in others[:: -(-len(others) // AT_END) or 1]]
+        stride = max(math.ceil(len(others) / AT_END), 1)
+        chosen = [(number, READS) for number in others[::stride]]
         return UntilOk(self._reads([(0, READS_OF_FIRST), *chosen], ctx.streams("rereads"), {FINAL: True}))
 
     def _reads(self, epochs: Iterable[tuple[int, int]], draw: Stream, marks: dict[str, bool]) -> Iterator[Task]:

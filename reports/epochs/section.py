@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 
@@ -50,7 +51,8 @@ def epochs_section(folder: RunFolder, results: Results, outline: Outline) -> Epo
     states = dict.fromkeys([*chain.get("unknown", ()), *chain.get("not_closed", ())], "unknown")
     states |= dict.fromkeys(invalid_epochs(results), "anomaly")
     notable = sorted(states, key=lambda number: (states[number] != "anomaly", number))[:_ROWS]
-    sample = [*outline.rows[:: -(-len(outline.rows) // _ROWS) or 1], *outline.rows[-1:]]
+    stride = max(math.ceil(len(outline.rows) / _ROWS), 1)
+    sample = [*outline.rows[::stride], *outline.rows[-1:]]
     shown = {*notable, *(row.number for row in sample)}
     reports = ((number, EpochFolder(folder, number).report) for number in invalid_epochs(results))
     judged, again = epoch_lines(results) or ("", "")
@@ -65,8 +67,8 @@ def epochs_section(folder: RunFolder, results: Results, outline: Outline) -> Epo
 
 
 def _cells(row: EpochRow) -> list[str]:
-    latencies = [duration(each) if row.ok else "-" for each in (row.median_ns, row.p99_ns)]
-    counts = [f"{each:,}" for each in (row.ok, row.fail, row.info)]
+    latencies = [duration(latency_ns) if row.ok else "-" for latency_ns in (row.median_ns, row.p99_ns)]
+    counts = [f"{number:,}" for number in (row.ok, row.fail, row.info)]
     return [
         str(row.number),
         f"{row.begin_ns / SECOND:,.0f} s",
@@ -80,16 +82,16 @@ def anomalies_of(results: Results) -> list[ShownAnomaly]:
     """Return the anomalies with their explanations for the report, beginning with the one for the headline."""
     return [
         ShownAnomaly(
-            *describe_anomaly(each.name),
-            intro=upper_first(each.explanation.removeprefix(f"{each.name}: ")),
+            *describe_anomaly(anomaly.name),
+            intro=upper_first(anomaly.explanation.removeprefix(f"{anomaly.name}: ")),
             steps=[],
             left_out=0,
             conclusion="",
-            faults=in_force_words(each),
-            rules_out=listed(each.rules_out),
+            faults=in_force_words(anomaly),
+            rules_out=listed(anomaly.rules_out),
             logs=[],
         )
-        for each in leading_first(results)
+        for anomaly in leading_first(results)
     ]
 
 

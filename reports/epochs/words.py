@@ -10,7 +10,7 @@ from quorumquake.harness.core.text import count, length, listed
 from quorumquake.harness.records.results import Results
 
 EPOCHS: Final = "epochs"  # the checker that says whether all epochs are there, and were closed
-REPORTED: Final = 3  # epochs with an anomaly that get a report without being asked for
+REPORTED: Final = 3  # so many epochs with an anomaly get their own report automatically
 _NAMED: Final = 8  # epochs in a sentence
 
 

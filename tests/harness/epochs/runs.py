@@ -46,4 +46,4 @@ class Run:
         return list(all_entries(self.folder))
 
     def verdicts(self):
-        return {each.checker: each.valid for each in self.results.verdicts if each.valid is not True}
+        return {verdict.checker: verdict.valid for verdict in self.results.verdicts if verdict.valid is not True}

@@ -30,9 +30,9 @@ def test_after_a_kill_all_that_was_recorded_is_judged(tmp_path):
         harness.send_signal(signal.SIGKILL)
     folder = RunFolder.open(tmp_path / "latest")
     results, _ = judge_run(folder)
-    assert {each.checker: each.valid for each in results.verdicts if each.valid is not True} == dict.fromkeys(
-        ["epochs", "old-data"], "unknown"
-    )
+    assert {
+        verdict.checker: verdict.valid for verdict in results.verdicts if verdict.valid is not True
+    } == dict.fromkeys(["epochs", "old-data"], "unknown")
     recorded = sum(
         op.type == "invoke" and op.f != "set-up" and "again" not in (op.ext or {}) for op in all_entries(folder)
     )
@@ -75,11 +75,11 @@ def test_the_first_epoch_is_checked_before_its_end(tmp_path, monkeypatch):
 
         def tick(self):
             time.sleep(0.05)
-            if any(each.startswith("anomaly, for the verdict") for each in self.said) and not self.turns:
+            if any(line.startswith("anomaly, for the verdict") for line in self.said) and not self.turns:
                 self.turns = 1
                 signal.raise_signal(signal.SIGINT)
 
-    monkeypatch.setattr(live, "LOOK_EVERY_S", 0.3)
+    monkeypatch.setattr(live, "EARLY_CHECK_EVERY_S", 0.3)
     run = Run(tmp_path, "bank", DropsCommits(), time_limit="10m", rate=10, epoch_size=None)
     assert run.recorded.interrupted
     assert run.results.valid is False

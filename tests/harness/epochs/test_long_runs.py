@@ -60,9 +60,9 @@ def test_the_load_and_the_faults_go_on_across_borders(run):
     for history in epochs[:-1]:
         load = [op for op in history.ops() if op.type == "invoke" and not op.is_final]
         assert len(load) == 40
-        expected = [(each.kind, each.start_ns) for each in in_force(faults, load[0].time, load[0].time)]
+        expected = [(fault.kind, fault.start_ns) for fault in in_force(faults, load[0].time, load[0].time)]
         assert expected == [
-            (each.kind, each.start_ns) for each in in_force(faults_of(history), load[0].time, load[0].time)
+            (fault.kind, fault.start_ns) for fault in in_force(faults_of(history), load[0].time, load[0].time)
         ]
         crossed += len(expected)
     assert crossed
@@ -108,7 +108,7 @@ def test_a_damaged_folder_is_not_valid(copy, damage, why):
     damage(epochs_of(copy))
     results, _ = judge_run(copy)
     assert results.valid == "unknown"
-    assert why in next(each.note for each in results.verdicts if each.checker == "epochs")
+    assert why in next(verdict.note for verdict in results.verdicts if verdict.checker == "epochs")
     with pytest.raises(UsageError):
         History.load(copy.path)
 

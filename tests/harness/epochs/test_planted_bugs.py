@@ -72,7 +72,10 @@ def test_a_bug_that_strikes_once_and_late_is_found_and_announced(tmp_path):
     assert {anomaly.epoch for anomaly in run.results.anomalies()} == {run.results.incidents[0].epoch} == {4}
     assert any(sentence.startswith("anomaly in epoch 4") for sentence in run.saboteur.said)
     assert (run.folder.epochs / "00004" / "report.html").exists()
-    known = [KnownAnomaly(each.name, general_text(each), "a report", "2099-01-01") for each in run.results.anomalies()]
+    known = [
+        KnownAnomaly(anomaly.name, general_text(anomaly), "a report", "2099-01-01")
+        for anomaly in run.results.anomalies()
+    ]
     accepted, _ = judge_run(run.folder, known=known)
     assert accepted.valid is not False
     assert {anomaly.epoch for anomaly in accepted.accepted()} == {4}
