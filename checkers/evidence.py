@@ -51,7 +51,7 @@ class FoundAnomalies:
 
     def add(self, name: str, explain: Callable[..., Explained], *what: Any) -> None:
         """Count one anomaly, and explain it by ``explain(*what)`` if it is among the first ones."""
-        self.add_all(name, [what], lambda each: explain(*each))
+        self.add_all(name, [what], lambda arguments: explain(*arguments))
 
     def add_stated(self, name: str, ops: Sequence[int], text: str, facts: Facts = NO_FACTS) -> None:
         """Count one anomaly whose sentence exists already."""
@@ -77,9 +77,9 @@ class FoundAnomalies:
                 named, text, *cycle = explain(case)
             ops = list(dict.fromkeys(named))
             if self._invocation is not None:
-                ops = [int(self._invocation[each]) for each in ops]
+                ops = [int(self._invocation[number]) for number in ops]
             facts = reduce(or_, mentioned, NO_FACTS)
-            facts = replace(facts, further_ops=tuple(each for each in facts.further_ops if each not in ops))
+            facts = replace(facts, further_ops=tuple(op for op in facts.further_ops if op not in ops))
             self.anomalies.append(
                 Anomaly(name, ops, f"{name}: {text}", *cycle, rules_out=rules_out(name), facts=facts or UNSET)
             )

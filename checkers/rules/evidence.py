@@ -54,8 +54,8 @@ class Cases:
         self._in_gaps[cause, rule] += is_in_gap
         kept = self._breaches[cause, rule]
         # A large transaction must leave room for the breaches of others.
-        if len(kept) < _KEPT and (not start_ts or sum(each.start_ts == start_ts for each in kept) < _KEPT_OF_ONE):
-            lines = dict.fromkeys(message_line(each) if isinstance(each, Message) else each for each in evidence)
+        if len(kept) < _KEPT and (not start_ts or sum(breach.start_ts == start_ts for breach in kept) < _KEPT_OF_ONE):
+            lines = dict.fromkeys(message_line(part) if isinstance(part, Message) else part for part in evidence)
             ordered = sorted(lines, key=lambda line: line.time_ns)
             kept.append(Breach(explanation, region, ordered[-1].time_ns, ordered, client_key(key).hex(), start_ts))
 

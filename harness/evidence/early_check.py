@@ -22,8 +22,8 @@ class EarlyCheck:
     """Runs the checkers of the workload in a child process, so that no operation waits for them.
 
     Attributes:
-        grown: the epochs with entries that no check has seen; the owner adds to it.
-        found: the first anomalies; the owner may add some that were detected in another way.
+        grown: the epochs with entries that no check has seen; the caller adds to it.
+        found: the first anomalies; the caller may add some that were detected in another way.
     """
 
     def __init__(self, folder: RunFolder, features: Features) -> None:
@@ -46,7 +46,7 @@ class EarlyCheck:
                 self._checks.poll()
 
     def _on_outcome(self, outcome: EpochOutcome) -> None:
-        self.found += [msgspec.structs.replace(each, epoch=self._epoch) for each in outcome.anomalies]
+        self.found += [msgspec.structs.replace(anomaly, epoch=self._epoch) for anomaly in outcome.anomalies]
         self._pause(LEAST_PAUSE_S if outcome.error else outcome.took_s)  # after an error, a new process must start
 
     def _pause(self, cpu_s: float) -> None:

@@ -32,7 +32,7 @@ from quorumquake.workloads.parts.registry import traits_of
 
 MOST_KEYS: Final = 64
 MOST_ANOMALIES: Final = 40
-MOST_EPOCHS: Final = 3  # whose histories are loaded again
+MOST_EPOCHS: Final = 3  # the most epochs whose histories are loaded again
 
 
 class MvccEvidence(Feature):
@@ -92,7 +92,7 @@ class MvccEvidence(Feature):
         """Add a capture to the file: the records of the keys, or why they are missing."""
         capture = Capture(occasion, self._now(), missing="the run ended before the stores had answered")
         try:
-            earlier = [key for each in self._captures for key in each.keys]
+            earlier = [key for saved in self._captures for key in saved.keys]
             keys = merge_keys([*await asyncio.to_thread(find_keys), *earlier])
             capture = replace(capture, keys=keys[:MOST_KEYS], omitted_keys=len(keys[MOST_KEYS:]))
             capture = await self._with_records(capture)
@@ -108,9 +108,9 @@ class MvccEvidence(Feature):
         """Return the keys of the anomalies, beginning with the first proof of each incident."""
         folder = self._folder
         if not folder.is_long:
-            anomalies = [replace(each, epoch=msgspec.UNSET) for each in anomalies]
-        incident_keys = {at: each.keys for each in reversed(incidents) for at in each.proof}
-        first_proofs = [each.proof[0] for each in incidents if each.proof]
+            anomalies = [replace(anomaly, epoch=msgspec.UNSET) for anomaly in anomalies]
+        incident_keys = {at: incident.keys for incident in reversed(incidents) for at in incident.proof}
+        first_proofs = [incident.proof[0] for incident in incidents if incident.proof]
         order = list(dict.fromkeys([*first_proofs, *range(len(anomalies))]))[:MOST_ANOMALIES]
         cases: dict[int, AnomalyCase] = {}
         for epoch in list(dict.fromkeys(anomalies[at].epoch for at in order))[:MOST_EPOCHS]:
@@ -143,12 +143,12 @@ class MvccEvidence(Feature):
         access = dataclasses.replace(Access.of(self.spec), names=facilities.names)
         pads = bool(self.spec.padded_to)
         cold = self.settings.cold_keys.values()
-        wanted = [mvcc.WantedKey(each.key, each.around, pads and each.key not in cold) for each in capture.keys]
+        wanted = [mvcc.WantedKey(asked.key, asked.around, pads and asked.key not in cold) for asked in capture.keys]
         found = await mvcc.read_records(self.run.cluster.pd_addresses, access, mvcc.RecordsQuery(wanted))
         keys = []
         for asked, read in zip(capture.keys, found.keys, strict=True):
-            replicas = [replace(each, node=facilities.name_at(each.node)) for each in read.replicas]
-            replicas.sort(key=lambda each: each.node)
+            replicas = [replace(replica, node=facilities.name_at(replica.node)) for replica in read.replicas]
+            replicas.sort(key=lambda replica: replica.node)
             keys.append(
                 replace(asked, encoded=read.encoded, region=read.region, replicas=replicas, missing=read.missing)
             )

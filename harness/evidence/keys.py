@@ -1,7 +1,7 @@
 """Finds the keys that anomalies are about, and the timestamps at which their records matter.
 
-They come from an anomaly's facts, its incident, its operations and the trace of requests. A wrong guess costs a place
-in the list, and nothing else.
+The keys come from an anomaly's facts, its incident, its operations and the trace of requests. A wrong guess only takes
+up a place in the list.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class KeyFinder:
         return merge_keys([*certain, *suspected])
 
     def _find(self, case: AnomalyCase) -> tuple[Names, Names]:
-        """Return the keys that an anomaly names or writes; and if it names none, the others that may be involved."""
+        """Return the keys that an anomaly certainly concerns, and the keys that are only suspected."""
         facts = case.anomaly.about
         if case.anomaly.name == CHANGED:
             cold = {key: f"cold key {number}" for number, key in self._cold_keys.items()}
@@ -117,7 +117,12 @@ class KeyFinder:
     def _prewritten(self, named: Sequence[int]) -> list[bytes]:
         """Return the keys of the transactions that began at these timestamps, such as the owner of a lock."""
         requests = self._trace.of_transactions(named) if named else []
-        return [key for each in requests if each.type == "Prewrite" and each.start_ts in named for key in each.keys]
+        return [
+            key
+            for request in requests
+            if request.type == "Prewrite" and request.start_ts in named
+            for key in request.keys
+        ]
 
     def _stored(self, case: AnomalyCase, names: Iterable[Any]) -> Names:
         epoch = case.epoch or max((op.epoch for op in case.entries), default=0)
@@ -127,11 +132,11 @@ class KeyFinder:
 def merge_keys(keys: Iterable[KeyRecords]) -> list[KeyRecords]:
     """Return each key once and without records, with the timestamps and operations of all its occurrences."""
     merged: dict[bytes, KeyRecords] = {}
-    for each in keys:
-        first = merged.get(each.key, each)
-        around = list(dict.fromkeys([*first.around, *each.around]))[:MOST_TIMESTAMPS]
-        ops = list(dict.fromkeys([*first.ops, *each.ops])) if each.epoch == first.epoch else first.ops
-        merged[each.key] = KeyRecords(each.key, first.name or each.name, around=around, ops=ops, epoch=first.epoch)
+    for entry in keys:
+        first = merged.get(entry.key, entry)
+        around = list(dict.fromkeys([*first.around, *entry.around]))[:MOST_TIMESTAMPS]
+        ops = list(dict.fromkeys([*first.ops, *entry.ops])) if entry.epoch == first.epoch else first.ops
+        merged[entry.key] = KeyRecords(entry.key, first.name or entry.name, around=around, ops=ops, epoch=first.epoch)
     return list(merged.values())
 
 

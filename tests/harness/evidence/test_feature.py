@@ -71,15 +71,15 @@ def test_the_keys_of_an_anomaly(workload, found, ends, tmp_path):
     folder = RunFolder(tmp_path)
     write_trace(folder, [TracedRequest("Prewrite", 1, start_ts=TS, keys=(b"primary",))])
     keys = KeyFinder(workload_of(workload), RequestTrace(folder), {0: b"cold0", 1: b"cold1"}).keys_of([found])
-    assert [each.key.decode().removeprefix(f"qq/{workload}/id/") for each in keys] == ends
+    assert [entry.key.decode().removeprefix(f"qq/{workload}/id/") for entry in keys] == ends
 
 
 def test_a_wrong_total_has_all_accounts_after_those_that_are_known(tmp_path):
     bank = workload_of("bank")
     cases = [case("wrong-total", READ, incident=[7]), case("lost-update", TRANSFER, keys=(2,))]
     keys = KeyFinder(bank, RequestTrace(RunFolder(tmp_path)), {}).keys_of(cases)
-    assert [each.name for each in keys[:4]] == ["7", "2", "1", "0"]
-    assert {each.key for each in keys} == set(bank.keys())
+    assert [entry.name for entry in keys[:4]] == ["7", "2", "1", "0"]
+    assert {entry.key for entry in keys} == set(bank.keys())
     assert (keys[1].around, keys[1].ops) == ([TS + 2, TS + 3, TS + 1], [2, 0])
 
 
@@ -149,4 +149,4 @@ def test_the_check_during_a_run_finds_the_keys_and_holds_the_safe_point(evidence
     assert (first.occasion, first.time, key.epoch) == ("first-anomaly", 7, epoch)
     assert key.around
     assert key.key.endswith(b"/1/") == bool(epoch)
-    assert key.key in {each.key for each in last.keys}
+    assert key.key in {entry.key for entry in last.keys}
