@@ -1,7 +1,7 @@
-"""Decides from the readings of idle stores what they have given back, and what they have leaked.
+"""Decides from the readings of idle stores which resources (holdings) they have released, and which have leaked.
 
-One reading of zero proves that a store has given a holding back. A leak needs many readings over a whole bound, because
-a store's own work takes a snapshot or a command at any time.
+One reading of zero proves that a store has released a holding. A leak needs many readings over a whole bound, because a
+store's own work can take a snapshot or a command at any time.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Standing(NamedTuple):
 def standing_of(holding: str, readings: Sequence[Reading], bound_ms: int) -> Standing:
     """Judge one holding by the readings of one store, of which there is at least one."""
     last = readings[-1]
-    if any(each.held.get(holding, 1) <= 0 for each in readings):
+    if any(reading.held.get(holding, 1) <= 0 for reading in readings):
         return Standing("released")
     if holding not in last.held:
         return Standing("unseen", last.unseen.get(holding, "the record lacks it"))
@@ -63,15 +63,19 @@ def standing_of(holding: str, readings: Sequence[Reading], bound_ms: int) -> Sta
 
 
 def _kept_since(holding: str, readings: Sequence[Reading]) -> list[Reading]:
-    """Return the last readings in which one process has kept at least today's amount, and never had more."""
+    """Return the last readings in a row that have the same process, and no sign of a release.
+
+    A larger earlier amount is such a sign, except for snapshots. If the holding follows regions, these must be the
+    same.
+    """
     last = readings[-1]
 
-    def is_alike(each: Reading) -> bool:
-        has_same_regions = each.regions == last.regions or not HOLDINGS[holding].follows_regions
-        is_draining = holding != SNAPSHOTS and each.held[holding] > last.held[holding]
-        return each.process == last.process and has_same_regions and not is_draining
+    def is_alike(reading: Reading) -> bool:
+        has_same_regions = reading.regions == last.regions or not HOLDINGS[holding].follows_regions
+        is_draining = holding != SNAPSHOTS and reading.held[holding] > last.held[holding]
+        return reading.process == last.process and has_same_regions and not is_draining
 
-    measured = [each for each in readings if holding in each.held]
+    measured = [reading for reading in readings if holding in reading.held]
     return list(itertools.takewhile(is_alike, reversed(measured)))[::-1]
 
 
@@ -93,22 +97,22 @@ def judge_leaks(entries: Iterable[Entry]) -> Leaks:
             leaks.not_judged[holding] = NOT_IDLE
             continue
         standings = {node: standing_of(holding, by_node[node], bounds_ms[holding]) for node in sorted(by_node)}
-        if released := [node for node, each in standings.items() if each.state == "released"]:
+        if released := [node for node, standing in standings.items() if standing.state == "released"]:
             leaks.released[holding] = released
-        if leaked := [each.kept for each in standings.values() if each.state == "leaked"]:
+        if leaked := [standing.kept for standing in standings.values() if standing.state == "leaked"]:
             leaks.found.append(_leak(holding, leaked, bounds_ms[holding]))
         if reasons := _reasons(standings):
             leaks.not_judged[holding] = reasons
-        if all(each.why == NO_GAUGE for each in standings.values()):
+        if all(standing.why == NO_GAUGE for standing in standings.values()):
             leaks.without_gauge.append(holding)
     return leaks
 
 
 def _reasons(standings: dict[str, Standing]) -> str:
     nodes: defaultdict[str, list[str]] = defaultdict(list)
-    for node, each in standings.items():
-        if each.why:
-            nodes[each.why].append(node)
+    for node, standing in standings.items():
+        if standing.why:
+            nodes[standing.why].append(node)
     return printable("; ".join(f"{listed(names)}: {why}" for why, names in nodes.items()), 600)
 
 

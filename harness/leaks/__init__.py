@@ -1,1 +1,6 @@
-"""``--leaks``: records what the stores use, and what they still hold when they are idle."""
+"""``--leaks``: records what the stores use, and what they still hold when they are idle.
+
+``checkers.leaks`` judges the record; docs/reference/leaks.md is the manual. A *holding* is a resource that an idle
+store
+must release. A new one needs a row in ``harness/records/leaks.py``, and its gauge in ````.
+"""

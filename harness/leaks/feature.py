@@ -29,7 +29,7 @@ _SAMPLE_S: Final = 5.0
 _SAMPLES: Final = 1000  # a long run measures less often, and adds about this many samples whenever its length triples
 _READ_S: Final = 2.0  # between two readings of a store that still holds something
 _LONGEST_BOUND_MS: Final = 120_000  # a run does not wait for a longer one
-_PATIENCE: Final = 1.5  # times a bound, which begins again when a store gives a part back, or regions change
+_PATIENCE: Final = 1.5  # the longest wait, in bounds; a bound restarts when a store releases a part, or regions change
 
 
 class LeakWatch(AdvisoryCheck):
@@ -83,7 +83,7 @@ class LeakWatch(AdvisoryCheck):
     def _has_faults(self, *, of_disks: bool = False) -> bool:
         nemesis = self.run.nemesis
         faults = [*nemesis.in_force(), *nemesis.maybe_in_force()] if nemesis else []
-        return any(kind_row(each.kind).disk or not of_disks for each in faults)
+        return any(kind_row(fault.kind).disk or not of_disks for fault in faults)
 
     async def _record_safely(self, work: AsyncIterator[Iterable[Entry]]) -> None:
         """Append the entries of this work. An error only leaves a gap in the record, and so a holding unjudged."""
@@ -100,7 +100,7 @@ class LeakWatch(AdvisoryCheck):
         yield await self._holdings.usage(self._now(), lambda: not self._has_faults(of_disks=True))
 
     async def _watch_idle_stores(self) -> AsyncIterator[Iterable[Entry]]:
-        """Read the stores until each holding is decided. For a sound store, the first reading mostly does."""
+        """Read the stores until each holding is decided. For a sound store, the first reading is usually enough."""
         idle = Idle(self._now(), self._holdings.bounds_ms())
         yield [idle]
         readings: defaultdict[str, list[Reading]] = defaultdict(list)
@@ -109,8 +109,8 @@ class LeakWatch(AdvisoryCheck):
         while not self.run.is_asked_to_stop():
             new = await self._holdings.read(self._now(), awaited, suspects)
             yield new
-            for each in new:
-                readings[each.node].append(each)
+            for reading in new:
+                readings[reading.node].append(reading)
             waited_ms = (self._now() - idle.time) / MILLISECOND
             bounds = {
                 name: ms for name, ms in idle.bounds_ms.items() if waited_ms / _PATIENCE < ms <= _LONGEST_BOUND_MS

@@ -120,4 +120,5 @@ class Leaks(msgspec.Struct):
         unshown = [
             f"this release cannot show leaked {HOLDINGS[name].noun}" for name in self.without_gauge if name in HOLDINGS
         ]
-        return Advisory(LEAK_CHECKER, totals, self.found, limits=["some leaks not judged"] * bool(unjudged) + unshown)
+        limits = ["some leaks not judged"] if unjudged else []
+        return Advisory(LEAK_CHECKER, totals, self.found, limits=limits + unshown)

@@ -27,7 +27,7 @@ _STYLES: Final = [
 ]
 _POINTS: Final = 400  # of a curve
 _TEMPLATE: Final = """
-{% for each in found %}<p><b>Leak.</b> {{ each }}</p>{% endfor %}
+{% for sentence in found %}<p><b>Leak.</b> {{ sentence }}</p>{% endfor %}
 {% if rows %}
 {{ parts.table(["an idle store must not keep", "stores that gave it back", "stores not judged"], rows) }}
 {% endif %}
@@ -43,7 +43,7 @@ def leak_sections(results: Results, folder: RunFolder) -> list[Section]:
         return []
     samples: list[Usage] = []
     with contextlib.suppress(UsageError):  # the check has warned of it
-        samples = [each for each in USAGE.read(folder) if isinstance(each, Usage)]
+        samples = [entry for entry in USAGE.read(folder) if isinstance(entry, Usage)]
     rows = [
         (holding.noun, listed(leaks.released.get(name, ["none"])), leaks.not_judged.get(name, "none"))
         for name, holding in HOLDINGS.items()
@@ -58,21 +58,24 @@ def leak_sections(results: Results, folder: RunFolder) -> list[Section]:
 
 
 def _figure(samples: Sequence[Usage], faults: Sequence[InjectedFault]) -> Markup:
-    measures = [name for name in MEASURES if any(getattr(each, name) is not None for each in samples)]
-    nodes = sorted({each.node for each in samples})
+    measures = [name for name in MEASURES if any(getattr(sample, name) is not None for sample in samples)]
+    nodes = sorted({sample.node for sample in samples})
 
     def draw(*axes: Any) -> None:
         for measure, curves in zip(measures, axes, strict=True):
             unit = 1e6 if measure in IN_BYTES else 1
             for node, (colour, dashes) in zip(nodes, itertools.cycle(_STYLES)):
-                own = [each for each in samples if each.node == node and getattr(each, measure) is not None]
+                own = [sample for sample in samples if sample.node == node and getattr(sample, measure) is not None]
                 own = own[:: 1 + len(own) // _POINTS]
-                times, amounts = [each.time / SECOND for each in own], [getattr(each, measure) / unit for each in own]
+                times, amounts = (
+                    [sample.time / SECOND for sample in own],
+                    [getattr(sample, measure) / unit for sample in own],
+                )
                 curves.plot(times, amounts, dashes, color=colour, linewidth=1.2, label=printable(node, 20))
             curves.set_title(f"{MEASURES[measure]}{', in MB' if measure in IN_BYTES else ''}")
             curves.set_ylim(bottom=0)
         plots.add_legend(axes[0])
-        plots.share_time(axes, faults, max(each.time for each in samples), shade=axes)
+        plots.share_time(axes, faults, max(sample.time for sample in samples), shade=axes)
 
     if not measures:
         return Markup()

@@ -12,7 +12,7 @@ SECONDS = range(0, 50, 2)
 
 
 def state(holding, amount_at=lambda _: 3, fields_at=lambda _: {}, seconds=SECONDS):
-    readings = [reading(each, held={holding: amount_at(each)}, **fields_at(each)) for each in seconds]
+    readings = [reading(second, held={holding: amount_at(second)}, **fields_at(second)) for second in seconds]
     return standing_of(holding, readings, 1000 * BOUND_S).state
 
 

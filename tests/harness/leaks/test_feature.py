@@ -46,7 +46,7 @@ def watched(folder, held_at, *, unsettled=(), bounds_ms=BOUNDS_MS, stop_at=999):
     async def read(time_ns, nodes, suspects):
         named = {"replicas": ["replica 9 of region 8"]} if suspects else {}
         both = [reading(time_ns // SECOND, held=held_at(time_ns // SECOND), named=named), reading(0, "kv2")]
-        return [each for each in both if nodes is None or each.node in nodes]
+        return [reading for reading in both if nodes is None or reading.node in nodes]
 
     holdings = SimpleNamespace(bounds_ms=lambda: bounds_ms, read=read, usage=mock.AsyncMock(return_value=[]))
     feature = LeakWatch(make_spec("bank"), Settings("", settles=True))
@@ -135,7 +135,7 @@ def copy_with(original, path, entries, leaks=None, **options):
 def test_a_leak_fails_a_run_unless_it_is_only_reported_and_rules_out_no_model(original, tmp_path, entries, how, code):
     results = copy_with(original, tmp_path / "run", entries, leaks=how).results
     assert (results.exit_code, results.models) == (code, read_results(original).models)
-    assert any("damaged" in each for each in results.warnings) == isinstance(entries, bytes)
+    assert any("damaged" in warning for warning in results.warnings) == isinstance(entries, bytes)
 
 
 @pytest.mark.parametrize("how", [None, "report", "fail"])
@@ -153,10 +153,10 @@ def test_a_kept_subscription_names_the_bug_of_its_release_and_still_counts(origi
 )
 def test_a_valid_run_says_what_its_release_cannot_show(original, tmp_path, why, words):
     entries = record()
-    for each in entries:
-        if isinstance(each, Reading):
-            del each.held["feed-connections"]
-            each.unseen["feed-connections"] = why
+    for entry in entries:
+        if isinstance(entry, Reading):
+            del entry.held["feed-connections"]
+            entry.unseen["feed-connections"] = why
     results = copy_with(original, tmp_path / "run", entries, leaks="fail").results
     (assumed,) = results.assumptions()
     assert (results.exit_code, words in assumed) == (0, True)
@@ -170,7 +170,7 @@ def test_a_line_that_a_kill_has_cut_short_is_no_damage(original, tmp_path):
 def test_a_leak_after_a_fault_that_tikv_need_not_survive_is_only_named(original, tmp_path, monkeypatch):
     monkeypatch.setattr(assumptions, "faults_of", lambda _: [SimpleNamespace(kind="log-damage", start_ns=1)])
     run = copy_with(original, tmp_path / "run", record(LEAK))
-    assert (run.code, [each.name for each in run.results.only_reported()]) == (0, ["leaked-snapshots"])
+    assert (run.code, [anomaly.name for anomaly in run.results.only_reported()]) == (0, ["leaked-snapshots"])
 
 
 def test_the_option_needs_a_new_cluster():
@@ -207,7 +207,7 @@ def test_a_drafted_entry_accepts_the_same_leak_and_no_other(original, tmp_path):
     known = read_known(tmp_path / "known.toml")
     runs = {name: copy_with(original, tmp_path / name, record({name: 7}), known=known, leaks="fail") for name in
             ("feed-regions", "feed-bytes")}  # fmt: skip
-    assert [each.code for each in runs.values()] == [0, 1]
+    assert [run.code for run in runs.values()] == [0, 1]
 
 
 def test_a_search_lists_a_leak_that_fails_nothing(original, tmp_path):
@@ -216,7 +216,7 @@ def test_a_search_lists_a_leak_that_fails_nothing(original, tmp_path):
         1, None, {}, rounds=[summarise_run(RoundOrder(1, Recipe("bank", 1, sort="guided"), 90, {}), run)]
     )
     summary = summarise_search(tmp_path, tally, code_of_search(tally))
-    (listed,) = (each.listed() for each in summary.findings)
+    (listed,) = (finding.listed() for finding in summary.findings)
     assert (summary.exit_code, listed.status, listed.title) == (0, "new", "leaked-snapshots")
     assert listed.finding.only_reported
 
@@ -241,7 +241,7 @@ def test_a_long_run_keeps_its_leaks(tmp_path):
     edit_json(folder.spec, cluster="docker", client="client-go")
     run = copy_with(folder, tmp_path / "run", record(LEAK))
     assert run.folder.is_long
-    assert [each.name for each in run.results.anomalies()] == ["leaked-snapshots"]
+    assert [anomaly.name for anomaly in run.results.anomalies()] == ["leaked-snapshots"]
 
 
 def test_a_gate_calls_a_leak_by_its_name(original, tmp_path):
