@@ -67,8 +67,10 @@ def check_epochs(group: Group, log: Sequence[Logged], cases: Cases) -> None:
     A new leader may propose with an old version, because it has not applied the log yet. So only the entries of one
     term are compared with each other. A snapshot has the true epoch at its index.
     """
-    versioned = [each for each in log if each.entry.command.kind in _CHECK_VERSION and each.entry.command.version]
-    snapshots = sorted(group.snapshots, key=lambda each: -each.index)
+    versioned = [
+        logged for logged in log if logged.entry.command.kind in _CHECK_VERSION and logged.entry.command.version
+    ]
+    snapshots = sorted(group.snapshots, key=lambda snapshot: -snapshot.index)
     previous = highest = None
     older: Message | None = None
     for logged in [*versioned, None]:

@@ -57,7 +57,7 @@ class Carried:
         kept.asked = dict(reads[-MOST_READS:])
         for read_id, _ in reads[:-MOST_READS]:
             self.forgotten.add(region, read_id)
-        reports = sorted(group.commits.items(), key=lambda each: each[1].time)
+        reports = sorted(group.commits.items(), key=lambda pair: pair[1].time)
         kept.commits = dict(reports[-MOST_PEERS:])
         kept.other_commits = max([group.other_commits, *(report.commit for _, report in reports[:-MOST_PEERS])])
         return kept
@@ -65,12 +65,12 @@ class Carried:
 
 def _essentials_of_term(group: Group, number: int) -> Term:
     term = group.terms[number]
-    own = sorted(index for index, each in term.log.items() if each == number)
-    older = sorted(index for index, each in term.log.items() if each != number)
+    own = sorted(index for index, entry_term in term.log.items() if entry_term == number)
+    older = sorted(index for index, entry_term in term.log.items() if entry_term != number)
     appended = dict(term.appended)
     for peer, index in term.acks_before:
         appended[peer] = max(index, appended.get(peer, -1))
-    snapshots = [each for each in (term.snapshot, *group.snapshots) if each and each.term == number]
+    snapshots = [snapshot for snapshot in (term.snapshot, *group.snapshots) if snapshot and snapshot.term == number]
     return dataclasses.replace(
         term,
         log={index: term.log[index] for index in (*older[-MOST_INDICES:], *own[-MOST_INDICES:])},
@@ -79,5 +79,5 @@ def _essentials_of_term(group: Group, number: int) -> Term:
         appended=appended,
         proposed=own[-1] if own else 0,
         change=last_change_up_to(group, own[-1], number) if own else None,
-        snapshot=max(snapshots, key=lambda each: each.index, default=None),
+        snapshot=max(snapshots, key=lambda snapshot: snapshot.index, default=None),
     )

@@ -141,7 +141,7 @@ class ClientKnowledge:
             return read.request
         scans = self._scans[logged.message.region, logged.entry.command.version]  # only these certainly had the key
         if (read := scans.highest_before(before)) and read.value >= write.ts:
-            above = (each.request for each in scans.each if each.time < before and each.value >= write.ts)
+            above = (scan.request for scan in scans.each if scan.time < before and scan.value >= write.ts)
             return next((scan for scan in above if scan.touches(client_key(write.key))), None)
         return None
 

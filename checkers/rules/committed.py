@@ -29,7 +29,11 @@ def committed_log(group: Group, cases: Cases) -> list[Logged]:
         if highest is None or term.commit.commit > highest.commit:
             highest = term.commit
     end = min(forks, default=float("inf"))
-    return [group.entries[each] for each in sorted(committed.items()) if each in group.entries and each[0] < end]
+    return [
+        group.entries[position]
+        for position in sorted(committed.items())
+        if position in group.entries and position[0] < end
+    ]
 
 
 def _leaders_log(group: Group, term: Term, committed: dict[int, int]) -> dict[int, int]:
@@ -50,7 +54,9 @@ def _check_complete(term: Term, commit: Message, replaced: list[int], cases: Cas
     """Check a leader against the highest commit of earlier terms; return committed indices that it lacked."""
     leader = term.leader
     assert leader is not None
-    lacking = replaced + [index for index, each in term.log.items() if each == leader.term and index <= commit.commit]
+    lacking = replaced + [
+        index for index, entry_term in term.log.items() if entry_term == leader.term and index <= commit.commit
+    ]
     evidence = [commit, leader]
     if campaign := term.campaigns.get(leader.sender):
         evidence.append(campaign)

@@ -48,13 +48,13 @@ class Membership:
             for logged in group.entries.values()
             if logged.entry.command.kind in _CHANGES
         ]
-        regions = [each.state for group in groups.values() for each in group.snapshots]
-        for each in (*regions, *(command.other for _, command in changes)):
-            if each and each.members and each.conf_ver >= self._lowest.get(each.id, 0):
-                self._stated[each.id, each.conf_ver] = {each.members}
+        regions = [snapshot.state for group in groups.values() for snapshot in group.snapshots]
+        for state in (*regions, *(command.other for _, command in changes)):
+            if state and state.members and state.conf_ver >= self._lowest.get(state.id, 0):
+                self._stated[state.id, state.conf_ver] = {state.members}
         changes += self._changes.values()
         # A split gives its conf_ver to new regions, so it precedes their changes.
-        changes.sort(key=lambda each: (each[1].conf_ver, each[1].kind != "split", each[1].version))
+        changes.sort(key=lambda change: (change[1].conf_ver, change[1].kind != "split", change[1].version))
         for region, command in changes:
             if command.kind in _RAISE_CONF_VER:
                 self._changes[region, command.conf_ver, command.kind, command.changes] = region, command
@@ -80,9 +80,9 @@ class Membership:
         def is_kept(region: int, conf_ver: int) -> bool:
             return region in lowest and conf_ver >= lowest[region]
 
-        self._stated = {key: each for key, each in self._stated.items() if is_kept(*key)}
-        self._derived = defaultdict(set, {key: each for key, each in self._derived.items() if is_kept(*key)})
-        self._changes = {key: each for key, each in self._changes.items() if is_kept(each[0], each[1].conf_ver)}
+        self._stated = {key: members for key, members in self._stated.items() if is_kept(*key)}
+        self._derived = defaultdict(set, {key: members for key, members in self._derived.items() if is_kept(*key)})
+        self._changes = {key: change for key, change in self._changes.items() if is_kept(change[0], change[1].conf_ver)}
 
 
 def _outcomes(region: int, command: Command, members: Members) -> Iterator[tuple[int, int, Members]]:
@@ -118,10 +118,10 @@ def check_elections(group: Group, configurations: Configurations, cases: Cases) 
         campaign = term.campaigns.get(leader.sender)
         conf_vers = {leader.conf_ver, (campaign or leader).conf_ver}
         possible = [configurations.get((leader.region, conf_ver), set()) for conf_ver in conf_vers]
-        if any(_is_quorum(term.electors, members) for each in possible for members in each):
+        if any(_is_quorum(term.electors, members) for candidates in possible for members in candidates):
             cases.held["leader-elected"] += 1
         elif campaign and term.is_whole and all(possible) and max(conf_vers) - min(conf_vers) <= 1:
-            voters = sorted({peer for each in possible for peer, role in min(each) if role != LEARNER})
+            voters = sorted({peer for candidates in possible for peer, role in min(candidates) if role != LEARNER})
             text = (
                 f"Peer {leader.sender} led region {leader.region} in term {leader.term} with the votes of "
                 f"{sorted(term.electors)}, which are no quorum of {voters}."

@@ -112,7 +112,9 @@ class MessageReader:
                 logged = Logged(entry, message, previous, self._safe_point, is_whole and entry.index > term.proposed)
                 group.entries[entry.index, entry.term] = logged
                 if entry.command.kind == "prepare-merge" and entry.term == message.term:
-                    commits = {peer: each for (leader, peer), each in group.commits.items() if leader == message.sender}
+                    commits = {
+                        peer: commit for (leader, peer), commit in group.commits.items() if leader == message.sender
+                    }
                     group.merges.append(MergeStart(logged, dict(term.acks), commits))
             previous = entry.term
 
@@ -171,7 +173,7 @@ class MessageReader:
             self._cases.undecided["one-vote"] += 1
             return
         first = group.terms[message.term].votes.setdefault(message.sender, message)
-        one, other = (each.receiver if each.type == "vote-response" else each.sender for each in (first, message))
+        one, other = (vote.receiver if vote.type == "vote-response" else vote.sender for vote in (first, message))
         if one == other:
             self._held["one-vote"] += 1
         else:

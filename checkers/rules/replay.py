@@ -69,7 +69,7 @@ class RegionState:
     def take(self, start: bytes, end: bytes) -> RegionState:
         """Remove a range of keys, and return its state."""
         locks = {key: self.locks.pop(key) for key in list(self.locks) if _is_in(key, start, end)}
-        rollbacks = {each: self.rollbacks.pop(each) for each in list(self.rollbacks) if _is_in(each[0], start, end)}
+        rollbacks = {lock: self.rollbacks.pop(lock) for lock in list(self.rollbacks) if _is_in(lock[0], start, end)}
         claims = self.claims
         self.claims = (_clip(claims, b"", start) if start else []) + (_clip(claims, end, b"") if end else [])
         return RegionState(locks, rollbacks, _clip(claims, start, end), has_gap=self.has_gap)
@@ -87,7 +87,9 @@ def replay(groups: Mapping[int, Group], logs: Iterable[Iterable[Step]]) -> Itera
     """Yield each committed write with the region's state before it. The caller applies the write to that state."""
     states: dict[int, RegionState] = defaultdict(RegionState)
     sources: dict[tuple[int, int], RegionState] = defaultdict(RegionState)  # of merges, by region and index
-    waiting = {region: sorted(each.claims.values(), key=lambda claim: -claim.index) for region, each in groups.items()}
+    waiting = {
+        region: sorted(group.claims.values(), key=lambda claim: -claim.index) for region, group in groups.items()
+    }
     # After a gap, a region may get its turn before the one that hands keys to it. It then knows nothing of them.
     for step in heapq.merge(*logs, key=lambda step: step.logged.message.time):
         region, index, command = step.logged.message.region, step.logged.entry.index, step.logged.entry.command
@@ -116,7 +118,7 @@ def _adopt_claims(state: RegionState, waiting: list[Message], index: int, versio
     while waiting and waiting[-1].index < index:
         message = waiting.pop()
         if message.index >= state.widened_at and message.version <= version:
-            state.claims = [each for each in state.claims if each.message.safe_ts > message.safe_ts]
+            state.claims = [claim for claim in state.claims if claim.message.safe_ts > message.safe_ts]
             state.claims.append(Claim(message))
 
 
@@ -126,5 +128,5 @@ def _is_in(key: bytes, start: bytes, end: bytes) -> bool:
 
 def _clip(claims: list[Claim], start: bytes, end: bytes) -> list[Claim]:
     """Return the parts of claims that lie in a range."""
-    parts = (Claim(each.message, max(each.start, start), min(each.end or end, end or each.end)) for each in claims)
+    parts = (Claim(claim.message, max(claim.start, start), min(claim.end or end, end or claim.end)) for claim in claims)
     return [part for part in parts if not part.end or part.start < part.end]

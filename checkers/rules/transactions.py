@@ -197,8 +197,8 @@ class Transactions:
     def _rollback_behind(self, claim: Message, held: HeldLock) -> Logged | None:
         """Return the rollback that made a leader forget the lock before it computed this safe timestamp."""
         last = self._applied[claim.region].get(claim.index)
-        earlier = (each for each in held.foreign_rollbacks if each.entry.index <= claim.index)
-        return next((each for each in earlier if last and _tracker(each) == _tracker(last)), None)
+        earlier = (rollback for rollback in held.foreign_rollbacks if rollback.entry.index <= claim.index)
+        return next((rollback for rollback in earlier if last and _tracker(rollback) == _tracker(last)), None)
 
     def _lacks_cause(self, claim: Message, held: HeldLock, write: Write) -> bool:
         """Return whether the record lacks an entry that could prove that the leader had forgotten the lock."""
@@ -232,7 +232,7 @@ class Transactions:
         is_in_gap: bool = False,
     ) -> None:
         key, start_ts = change.key, change.start_ts
-        evidence = [each.line(key) if isinstance(each, Logged) else each for each in (*before, logged)]
+        evidence = [part.line(key) if isinstance(part, Logged) else part for part in (*before, logged)]
         text = f"On {key_name(key)}, transaction {start_ts} {what}."
         self._cases.breach(
             rule, logged.message.region, text, evidence, key=key, start_ts=start_ts, cause=cause, is_in_gap=is_in_gap

@@ -36,8 +36,8 @@ def message_line(message: Message) -> Sighting:
 def entry_line(message: Message, entry: Entry, key: bytes = b"") -> Sighting:
     """Describe an entry of an append; with ``key``, only what it does to that key."""
     command = entry.command
-    changes = [_write_words(each) for each in command.writes if each.key == key]
-    changes += [_lock_words(each) for each in command.locks if each.key == key]
+    changes = [_write_words(write) for write in command.writes if write.key == key]
+    changes += [_lock_words(lock) for lock in command.locks if lock.key == key]
     what = f"on {key_name(key)}, {' and '.join(changes)}" if changes else _command_words(command)
     place = f"{message.link} region {message.region}: entry {entry.index} of term {entry.term}"
     return Sighting(message.time, f"{place}: {what}")

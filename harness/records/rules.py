@@ -23,9 +23,9 @@ class RuleResults(msgspec.Struct):
     """The result of all rules on the record of one run.
 
     Attributes:
-        messages: how many the record has.
+        messages: the number of messages in the record.
         counts: by the name of the rule.
-        broken: those without a known cause come first.
+        broken: the broken rules; those without a known cause come first.
         left_out: the rules that were not checked, each with a phrase that says why.
         gaps: a sentence for each thing that the record lacks.
     """
@@ -39,11 +39,11 @@ class RuleResults(msgspec.Struct):
     @property
     def checked(self) -> int:
         """The number of decided cases of all rules."""
-        return sum(each.checked for each in self.counts.values())
+        return sum(counted.checked for counted in self.counts.values())
 
     def totals(self) -> str:
         """Return one short line: ``none broken in 900 checks of 2,000 messages; 1 gap``."""
-        broken = len({each.rule for each in self.broken})
+        broken = len({broken_rule.rule for broken_rule in self.broken})
         words = f"{broken or 'none'} broken in {count(self.checked, 'check')} of {count(self.messages, 'message')}"
         return "; ".join([words if self.checked or broken else "none checked", *self.limits()])
 

@@ -1,1 +1,1 @@
-"""Records the messages between the stores, and has them checked against TiKV's own rules."""
+"""Records the stores' messages (``message_recording.py``), and checks TiKV's rules on them (``feature.py``)."""

@@ -61,7 +61,7 @@ class BrokenRules(AdvisoryCheck):
         if not rules.checked and not rules.broken and self.spec.broken_rules is None:
             results.warnings.append("No rule was checked, because the record has no usable messages between stores.")
         excess_ns = first_excess_ns(case.history, self.spec.drill)
-        broken = [self._with_doubts(each, excess_ns) for each in rules.broken]
+        broken = [self._with_doubts(rule, excess_ns) for rule in rules.broken]
         results.rules = replace(rules, broken=broken, gaps=[*rules.gaps, *record.gaps()])
 
     def weigh(self, finding: Anomaly, results: Results, case: CheckCase) -> Weight:
@@ -86,5 +86,5 @@ class BrokenRules(AdvisoryCheck):
         return replace(
             broken,
             may_be_of_library=has_other_library and broken.rule in _NEED_SOUND_CLIENT and not broken.cause,
-            exceeds_assumptions=all(excess_ns <= each.time_ns for each in broken.breaches),
+            exceeds_assumptions=all(excess_ns <= breach.time_ns for breach in broken.breaches),
         )

@@ -31,7 +31,7 @@ def rule_remarks(broken: BrokenRule) -> list[str]:
 
 def message_lines(breach: Breach) -> list[str]:
     """Return a line with the time for each message of a breach."""
-    return [f"{instant(each.time_ns)}  {each.text}" for each in breach.messages]
+    return [f"{instant(message.time_ns)}  {message.text}" for message in breach.messages]
 
 
 def rule_sections(results: Results) -> list[Section]:
@@ -39,14 +39,16 @@ def rule_sections(results: Results) -> list[Section]:
     if not (rules := results.rules):
         return []
     breaches = Counter[str]()
-    for each in rules.broken:
-        breaches[each.rule] += each.count
+    for broken in rules.broken:
+        breaches[broken.rule] += broken.count
     values = {
         "rules": rules,
-        "broken": [(each, rule_heading(each), rule_sentence(each), rule_remarks(each)) for each in rules.broken],
+        "broken": [
+            (broken, rule_heading(broken), rule_sentence(broken), rule_remarks(broken)) for broken in rules.broken
+        ],
         "rows": [
-            (name, f"{each.checked:,}", f"{each.undecided:,}", f"{breaches[name]:,}")
-            for name, each in rules.counts.items()
+            (name, f"{counted.checked:,}", f"{counted.undecided:,}", f"{breaches[name]:,}")
+            for name, counted in rules.counts.items()
         ],
         "sentences": RULES,
     }

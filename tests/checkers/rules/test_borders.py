@@ -70,7 +70,7 @@ def test_a_breach_is_found_wherever_the_borders_lie(case):
     batches = record_of(case).batches
     for borders in every_cut(batches):
         broken = check_in_parts(batches, borders).broken
-        assert [(each.rule, each.count) for each in broken] == [(BREAKING[case], 1)], borders
+        assert [(found.rule, found.count) for found in broken] == [(BREAKING[case], 1)], borders
 
 
 @pytest.mark.parametrize("case", BREAKING)
@@ -79,7 +79,7 @@ def test_every_rule_can_be_broken_after_a_border(case, trace_of):  # noqa: F811
     Raft(wire, region=9).apply()
     border = size(wire.batches)
     case(Raft(wire), "")
-    assert [each.rule for each in check_in_parts(wire.batches, {border}, trace_of(wire)).broken] == [BREAKING[case]]
+    assert [found.rule for found in check_in_parts(wire.batches, {border}, trace_of(wire)).broken] == [BREAKING[case]]
 
 
 def test_the_writes_of_a_region_count_after_a_border_without_a_new_proof_of_its_epoch():
@@ -89,7 +89,7 @@ def test_the_writes_of_a_region_count_after_a_border_without_a_new_proof_of_its_
     start = size(raft.wire.batches)
     rule_cases.unprotected_rollback(raft, "")
     for border in range(1, start + 1):
-        assert [each.rule for each in check_in_parts(raft.wire.batches, {border}).broken] == ["rollback-protected"]
+        assert [found.rule for found in check_in_parts(raft.wire.batches, {border}).broken] == ["rollback-protected"]
 
 
 @pytest.mark.parametrize(("case", "twist"), NEAR)
@@ -159,7 +159,9 @@ class SoundRegions:
         term = 6 + number % (raft.term - 5)
         kinds = ("vote", "append", "heartbeat")
         for old in [
-            each for each in messages if (each.region, each.term) == (raft.region, term) and each.type in kinds
+            message
+            for message in messages
+            if (message.region, message.term) == (raft.region, term) and message.type in kinds
         ]:
             if len(messages) < 1500:
                 messages.append(Message(**{name: getattr(old, name) for name in old.__struct_fields__}))
@@ -222,7 +224,9 @@ def test_a_snapshot_after_a_border_explains_an_earlier_change_of_members():
     raft.members, raft.conf_ver = raft.members[:2], 2
     raft.elect(2, voters=())
     for borders in every_cut(raft.wire.batches):
-        assert [each.rule for each in check_in_parts(raft.wire.batches, borders).broken] == ["leader-elected"], borders
+        assert [found.rule for found in check_in_parts(raft.wire.batches, borders).broken] == ["leader-elected"], (
+            borders
+        )
 
 
 @pytest.fixture(scope="module")
@@ -236,7 +240,7 @@ def test_borders_in_a_real_record_break_no_rule_and_leave_elections_and_merges_d
     for seed in seeds:
         draw = random.Random(seed)
         results = check_in_parts(deep_run, set(draw.sample(range(size(deep_run)), draw.choice((5, 50, 500)))))
-        found = {(each.rule, breach.start_ts) for each in results.broken for breach in each.breaches}
+        found = {(found.rule, breach.start_ts) for found in results.broken for breach in found.breaches}
         assert found <= {("safe-ts", 471524242737332225)}, seed
         for rule in ("leader-elected", "merge-catches-up"):
             assert results.counts[rule].checked == whole[rule].checked, (rule, seed)
@@ -257,7 +261,11 @@ def test_the_messages_in_memory_do_not_grow_with_the_record(monkeypatch):
             yield sound.wire.batches.pop()
             sound.wire.batches.append(Batch([]))
             if number in (199, 399):  # the collector does not track messages, so count what holds them
-                kept = (each for each in gc.get_objects() if type(each).__name__ in ("Group", "Term", "ReadIndex"))
+                kept = (
+                    instance
+                    for instance in gc.get_objects()
+                    if type(instance).__name__ in ("Group", "Term", "ReadIndex")
+                )
                 alive.append(sum(1 for _ in kept))
 
     assert check_rules(endless(), None).broken == []

@@ -84,7 +84,7 @@ def deep_run():
 
 def test_a_real_record_has_only_the_forgotten_lock(deep_run):
     results = check_rules(deep_run, None)
-    assert [(each.rule, each.cause, each.count) for each in results.broken] == [("safe-ts", FORGOTTEN_LOCK, 1)]
+    assert [(found.rule, found.cause, found.count) for found in results.broken] == [("safe-ts", FORGOTTEN_LOCK, 1)]
     assert [rule for rule in RULES if not results.counts[rule].checked] == ["read-index", "commit-above-reads"]
     assert not any(results.counts[rule].undecided for rule in (*OF_REGIONS, "min-commit-ts", "safe-ts"))
 
@@ -93,9 +93,9 @@ def test_a_real_record_has_only_the_forgotten_lock(deep_run):
 def test_gaps_in_a_real_record_break_no_further_rule(deep_run, seeds):
     for seed in seeds:
         broken = check_rules(with_gaps(deep_run, seed), None).broken
-        found = {(each.rule, breach.start_ts) for each in broken for breach in each.breaches}
+        found = {(found.rule, breach.start_ts) for found in broken for breach in found.breaches}
         assert found <= {("safe-ts", 471524242737332225)}, seed
-        assert all(each.cause or each.in_gaps == each.count for each in broken), seed
+        assert all(found.cause or found.in_gaps == found.count for found in broken), seed
 
 
 def test_the_forgotten_lock_has_its_messages_in_order():
@@ -135,7 +135,7 @@ def test_a_rollback_that_is_not_the_cause_hides_no_breach(order, key):
     for step in order:
         steps[step]()
     raft.commit(A, 10, 15)
-    assert [(each.rule, each.cause, each.in_gaps) for each in check_rules(raft.wire.batches, None).broken] == [
+    assert [(found.rule, found.cause, found.in_gaps) for found in check_rules(raft.wire.batches, None).broken] == [
         ("safe-ts", "", 0)
     ]
 
@@ -163,7 +163,7 @@ def test_an_unknown_format_leaves_rules_out_by_name(kind, checked):
     rule_cases.second_leader(raft, "")
     results = check_rules(raft.wire.batches, None)
     assert (set(results.counts), set(results.left_out)) == (set(checked), set(RULES) - set(checked))
-    assert [each.rule for each in results.broken] == ["one-leader"]
+    assert [found.rule for found in results.broken] == ["one-leader"]
 
 
 def test_a_large_transaction_leaves_room_for_later_breaches():
@@ -173,7 +173,7 @@ def test_a_large_transaction_leaves_room_for_later_breaches():
     raft.prewrite(A, 12)
     raft.commit(A, 12, 13)
     [broken] = check_rules(raft.wire.batches, None).broken
-    assert (broken.count, [each.start_ts for each in broken.breaches]) == (301, [10, 10, 10, 10, 12])
+    assert (broken.count, [breach.start_ts for breach in broken.breaches]) == (301, [10, 10, 10, 10, 12])
 
 
 def test_a_long_record_is_checked_in_parts(monkeypatch):
@@ -186,6 +186,6 @@ def test_a_long_record_is_checked_in_parts(monkeypatch):
     rule_cases.unprotected_rollback(raft, "")
     raft.snapshot()
     results = check_rules(raft.wire.batches, None)
-    assert [each.rule for each in results.broken] == ["one-vote", "rollback-protected"]
+    assert [found.rule for found in results.broken] == ["one-vote", "rollback-protected"]
     assert results.messages == sum(len(batch.messages) for batch in raft.wire.batches)
     assert "2 parts" in results.gaps[0]

@@ -62,7 +62,13 @@ def run(original, tmp_path, monkeypatch):
 def test_a_broken_rule_fails_a_run_unless_it_is_only_reported_and_rules_out_no_model(run):
     sound, reported = run.check(broken_rules="fail"), run.check(broken(), broken_rules="report")
     failed = run.check(broken(), broken_rules="fail")
-    assert [each.exit_code for each in (sound, reported, failed, run.check(), run.check(broken()))] == [0, 0, 1, 0, 1]
+    assert [results.exit_code for results in (sound, reported, failed, run.check(), run.check(broken()))] == [
+        0,
+        0,
+        1,
+        0,
+        1,
+    ]
     assert reported.broken_rules() == [broken()]
     assert (failed.models, failed.incidents, failed.warnings) == (sound.models, [], sound.warnings)
 
@@ -70,9 +76,9 @@ def test_a_broken_rule_fails_a_run_unless_it_is_only_reported_and_rules_out_no_m
 def test_a_proved_known_bug_is_named_and_hides_nothing(run):
     known, both = run.check(FORGOTTEN), run.check(broken("safe-ts"), FORGOTTEN)
     assert (known.exit_code, both.exit_code) == (0, 1)
-    assert [each.rule for each in both.anomalies()] == ["safe-ts"]
+    assert [anomaly.rule for anomaly in both.anomalies()] == ["safe-ts"]
     for results in (known, both):
-        assert [each.recognised.id for each in results.only_reported()] == ["forgotten-lock"]
+        assert [anomaly.recognised.id for anomaly in results.only_reported()] == ["forgotten-lock"]
 
 
 @pytest.mark.parametrize(("in_gaps", "how", "code"), [(70, None, 3), (69, None, 1), (70, "fail", 1), (70, "report", 0)])
@@ -102,7 +108,7 @@ def test_only_a_breach_after_a_fault_that_tikv_need_not_survive_keeps_the_run_va
     monkeypatch.setattr(assumptions, "faults_of", lambda _: [SimpleNamespace(kind=kind, start_ns=start_ns)])
     monkeypatch.setattr(broken_rules, "first_excess_ns", lambda history, _: assumptions.first_excess_ns(history, drill))
     results = run.check(broken(time_ns=2_000))
-    assert (results.exit_code, ["exceeded" in each.explanation for each in results.only_reported()]) == (
+    assert (results.exit_code, ["exceeded" in anomaly.explanation for anomaly in results.only_reported()]) == (
         code,
         [] if code else [True],
     )
@@ -126,7 +132,7 @@ def test_a_long_run_is_checked_once(run, tmp_path):
     results = run.check(broken(), FORGOTTEN, broken_rules="fail", only_new=True)
     assert run.folder.is_long
     assert (run.checker.call_count, len(results.broken_rules())) == (1, 2)
-    assert [each.rule for each in results.anomalies()] == ["one-vote"]
+    assert [anomaly.rule for anomaly in results.anomalies()] == ["one-vote"]
 
 
 @pytest.mark.parametrize(("how", "code"), [(None, 3), ("fail", 3), ("report", 0)])
@@ -172,7 +178,7 @@ def test_the_forgotten_lock_hides_no_other_breach(run, other):
     assert run.check(FORGOTTEN, broken_rules="fail", only_new=True).exit_code == 0
     results = run.check(other, FORGOTTEN, broken_rules="fail", only_new=True)
     assert results.exit_code == 1
-    assert [each.recognised and each.recognised.relation for each in results.broken_rules()] == [None, "matches"]
+    assert [rule.recognised and rule.recognised.relation for rule in results.broken_rules()] == [None, "matches"]
 
 
 @pytest.mark.parametrize(("own", "other"), [(FORGOTTEN, broken("safe-ts")), (broken("safe-ts"), FORGOTTEN)])
@@ -180,15 +186,15 @@ def test_a_drafted_entry_accepts_one_rule_and_cause(run, tmp_path, own, other):
     draft = draft_entries(run.check(own)).replace('link = ""', 'link = "x"').replace('until = ""', "until = 2999-01-01")
     (tmp_path / "known.toml").write_text(draft)
     known = read_known(tmp_path / "known.toml")
-    assert [run.check(each, known=known, broken_rules="fail").exit_code for each in (own, other)] == [0, 1]
+    assert [run.check(rule, known=known, broken_rules="fail").exit_code for rule in (own, other)] == [0, 1]
     assert not draft_entries(run.check(own, known=known))
 
 
 def test_a_breach_says_what_else_may_be_to_blame(run):
     found = (broken(), broken("safe-ts"), FORGOTTEN)
-    assert not any(each.doubts() for each in run.check(*found).broken_rules())
+    assert not any(rule.doubts() for rule in run.check(*found).broken_rules())
     edit_json(run.folder.spec, client="tikv-client")
-    assert [each.may_be_of_library for each in run.check(*found).broken_rules()] == [False, True, False]
+    assert [rule.may_be_of_library for rule in run.check(*found).broken_rules()] == [False, True, False]
     assert run.check(broken("safe-ts")).exit_code == 3
     edit_json(run.folder.spec, client_anomalies="fail")
     assert run.check(broken("safe-ts")).exit_code == 1
