@@ -39,13 +39,13 @@ class UpgradeStep(msgspec.Struct, frozen=True, rename={"old": "from", "new": "to
         begun: whether the node was touched at all. If not, ``error`` says why.
         verified: whether the node was seen at work with the new release.
         error: why it was not; empty otherwise.
-        during: of the operations that were under way at any time in the step; None if fewer than ``LEAST`` succeeded.
-        before: of the operations before the step, without those under faults and earlier steps; None likewise.
+        during: the load that was under way at any time in the step; None if fewer than ``LEAST`` operations succeeded.
+        before: the load before the step, without the times of faults and earlier steps; None likewise.
         outage_ns: the longest outage that overlaps the step; 0 if none lasted more than a second.
         recovery_ns: from the end of the step until every client had succeeded again; None if one did not.
         leaders_before: the regions that a store led before the step; None for a member of PD, or if it is not known.
-        leaders_left: those that it still led when it was stopped, likewise; -1 if PD did not say.
-        leaders_back: those that it led at the end of the step, likewise.
+        leaders_left: the regions that it still led when it was stopped, likewise; -1 if PD did not say.
+        leaders_back: the regions that it led at the end of the step, likewise.
         unready: what the cluster still lacked at the end of the step; empty if it was whole.
     """
 
@@ -95,7 +95,7 @@ def upgrade_steps(history: History, threads: int = 0) -> list[UpgradeStep]:
 
 
 def steps_around(steps: Sequence[UpgradeStep], begin_ns: int, end_ns: int) -> tuple[int, int]:
-    """Return the last step that was over before a time, and the first that began after it.
+    """Return the numbers of the last step that ended before ``begin_ns``, and of the first that began after ``end_ns``.
 
     Steps count from 1: 0 is the time before the first one, and one more than their number the time after the last one.
     The steps between the two numbers overlap the time.
@@ -125,7 +125,8 @@ def _step(fault: InjectedFault, **cost: Any) -> UpgradeStep:
 
 
 def _until_recovered(fault: InjectedFault) -> Span:
-    return fault.start_ns, fault.end_ns + (fault.recovery.last_ns or 0 if fault.recovery else 0)
+    recovery_ns = fault.recovery.last_ns if fault.recovery else None
+    return fault.start_ns, fault.end_ns + (recovery_ns or 0)
 
 
 def _between(spans: Sequence[Span], end: int) -> list[Span]:

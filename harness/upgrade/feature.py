@@ -30,13 +30,13 @@ from quorumquake.nemesis.situation import Topology
 from quorumquake.reports.upgrade.words import upgrade_section
 
 FAILED: Final = "upgrade-failed"
-_CHECK_NS: Final = 5 * SECOND  # between two looks whether the last step is over
+_CHECK_NS: Final = 5 * SECOND  # between two checks whether the last step is over
 
 
 class Upgrade(Feature):
-    """Upgrades the nodes one by one. The main phase goes on until all are upgraded, at most for as long again.
+    """Upgrades the nodes one by one. The main phase goes on until all are upgraded, for at most twice the time limit.
 
-    The steps themselves do not count for that, because a store may wait for minutes until its leaders have moved.
+    The time of the steps does not count, because a store may wait for minutes until its leaders have moved.
     """
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
@@ -140,7 +140,7 @@ def _describe_step(done: Op) -> str:
 
 
 class _BetweenSteps(Wrapper):
-    """A time limit for a generator whose clock stands still while a node is being upgraded."""
+    """A time limit for a generator. The time in which a node is being upgraded does not count."""
 
     def __init__(self, inner: Generator, limit_ns: int) -> None:
         super().__init__(inner)
@@ -180,11 +180,11 @@ class Upgraded:
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return valid if all nodes were upgraded, invalid if a new server crashed at its start, and else unknown."""
         del context
-        steps = [each for each in faults_of(history) if each.kind == UPGRADE]
-        done = {node: each for each in steps if each.verified for node in each.targets}
-        failed = [each for each in steps if each.targets and not each.verified]
-        crashed = [each for each in failed if each.measured.get("cause") == "crash"]
-        reasons = [f"{', '.join(each.targets)}: {each.error}" for each in failed]
+        steps = [fault for fault in faults_of(history) if fault.kind == UPGRADE]
+        done = {node: step for step in steps if step.verified for node in step.targets}
+        failed = [step for step in steps if step.targets and not step.verified]
+        crashed = [step for step in failed if step.measured.get("cause") == "crash"]
+        reasons = [f"{', '.join(step.targets)}: {step.error}" for step in failed]
         if not failed and steps and not steps[-1].verified:
             reasons.append(f"the next one could not be upgraded: {steps[-1].error}")
         missing = self._nodes - len(done)
@@ -192,7 +192,7 @@ class Upgraded:
         return Verdict(
             self.name,
             valid=False if crashed else "unknown" if missing > 0 else True,
-            anomalies=[_anomaly(each, self._new) for each in crashed],
+            anomalies=[_anomaly(step, self._new) for step in crashed],
             counts={FAILED: len(crashed)} if crashed else {},
             details={
                 "from": self._old,

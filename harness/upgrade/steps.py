@@ -54,7 +54,7 @@ class RollingUpgrade:
         """Upgrade a node; return it as the target, and the evidence.
 
         Raises:
-            NotApplicable: this is not the moment for it.
+            NotApplicable: another node must come first, or the cluster is not ready for the step.
         """
         await faults.look()
         if self.next_node(faults.pd_leader()) != node:
@@ -64,7 +64,7 @@ class RollingUpgrade:
         return [node], await self._upgrades.upgrade(node)
 
     def record(self, done: Op) -> bool:
-        """Take note of the completion of a step; return whether the step is over, so that it is not tried again."""
+        """Record the completion of a step. Return whether it touched a node; if not, it must be tried again."""
         targets = done.value["targets"]
         self.left = [node for node in self.left if node not in targets]
         self.stopped = bool(targets) and not done.value["evidence"]["verified"]
@@ -91,13 +91,13 @@ class UpgradeGenerator:
         self._plan = plan
         self._upgrade = upgrade
         self._pd_leader = pd_leader
-        self._steps = 0  # that are over
+        self._steps = 0  # the number of finished steps
         self._due = plan.starts[0]
         self._origin: int | None = None
         self._under_way = False
 
     def next(self, ctx: Context) -> Op | Pending | None:
-        """The next operation that is due and may begin."""
+        """Return the next fault or upgrade step that is due and may begin."""
         if self._origin is None:
             self._origin = ctx.time
         if self._under_way:

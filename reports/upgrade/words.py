@@ -43,7 +43,7 @@ def steps_in(results: Results) -> list[UpgradeStep]:
 
 def _words(steps: Sequence[UpgradeStep]) -> str:
     """Summarise an upgrade: ``4 nodes from v8.5.3 to v8.5.4 in 102 s``."""
-    old, new = (printable(each, _NAME) for each in (steps[0].old, steps[0].new))
+    old, new = (printable(release, _NAME) for release in (steps[0].old, steps[0].new))
     took = duration(steps[-1].end_ns - steps[0].start_ns)
     return f"{count(sum(step.verified for step in steps), 'node')} from {old} to {new} in {took}"
 
@@ -73,15 +73,19 @@ def _state(step: UpgradeStep) -> str:
 
 
 def _leaders(number: int | None) -> str:
-    return "-" if number is None else "?" if number < 0 else f"{number:,}"
+    if number is None:
+        return "-"
+    return "?" if number < 0 else f"{number:,}"
 
 
 def _errors(steps: Sequence[UpgradeStep]) -> list[str]:
     """Return a line ``node: problem`` for each upgrade step that failed, did not begin, or waited in vain."""
-    return [f"{printable(step.node, _NAME)}: {printable(each, _ERROR)}" for step in steps for each in _left(step)]
+    return [
+        f"{printable(step.node, _NAME)}: {printable(problem, _ERROR)}" for step in steps for problem in _problems(step)
+    ]
 
 
-def _left(step: UpgradeStep) -> list[str]:
+def _problems(step: UpgradeStep) -> list[str]:
     left = step.leaders_left or 0
     led = f"still led {count(left, 'region')}" if left > 0 else "may still have led regions"
     forced = f"it {led} when it was stopped, which causes an outage with any release"

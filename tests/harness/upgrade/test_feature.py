@@ -65,12 +65,12 @@ class Play:
         under_way: list[tuple[int, Op]] = []
         time = 0
         while time < until_s * SECOND:
-            for end, op in [each for each in under_way if each[0] <= time]:
+            for end, op in [span for span in under_way if span[0] <= time]:
                 under_way.remove((end, op))
                 node = op.value.get("node")
                 failure = fails(node, end / SECOND) if op.f == UPGRADE else None
                 if failure != "not yet" and node == self.pd_leader:
-                    self.pd_leader = next(each for each in PDS if each != node)  # it has resigned
+                    self.pd_leader = next(member for member in PDS if member != node)  # it has resigned
                 generator.update(
                     done(op, end, targets=[node] if failure != "not yet" else [], verified=failure is None)
                 )

@@ -145,7 +145,9 @@ def test_the_steps_are_no_faults_and_are_in_all_formats(monkeypatch):
     )
     assert "3 nodes from v8.5.3 to v8.5.4 in 22 s." in page
     assert page.count("&#10003; verified") == 4
-    (verdict,) = (each for each in json.loads(results_json(results))["verdicts"] if each["checker"] == "upgrade")
+    (verdict,) = (
+        verdict for verdict in json.loads(results_json(results))["verdicts"] if verdict["checker"] == "upgrade"
+    )
     assert [step["node"] for step in verdict["details"]["steps"]] == list(STEPS)
     assert verdict["details"]["steps"][0]["from"] == "v8.5.3"
 
