@@ -1,6 +1,7 @@
-"""The list of features.
+"""The list of features, each a subclass of ``Feature`` in ``harness/feature.py``.
 
-It loads them by name, because a feature shares its folder with its command, and the command needs ``harness.run``.
+This module loads them by name, because a feature shares its folder with its command, and the command needs
+``harness.run``.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ _NAMES: Final = (
     "storm.feature:StormRanges",  # likewise
     "drill.feature:Drill",  # likewise
     "features.evictions:EvictionWatch",
-    "leaks.feature:LeakWatch",  # before all that hold something in a store, so that it ends after them
+    "leaks.feature:LeakWatch",  # before the features that hold something in a store, so that it ends after them
     "features.extension:Extension",
     "features.resources:WindDown",  # after the features that prolong the main phase, so that it ends them too
     "features.resources:ResourceWatch",
@@ -61,7 +62,7 @@ FEATURES: list[type[Feature]] = [resolve_name(f"quorumquake.harness.{name}") for
 
 def recorded_checks() -> list[type[RecordedCheck]]:
     """Return the features that are checks with a record of their own."""
-    return [each for each in FEATURES if issubclass(each, RecordedCheck)]
+    return [feature for feature in FEATURES if issubclass(feature, RecordedCheck)]
 
 
 def options_that_fail(anomaly: str) -> dict[str, Any]:
