@@ -26,10 +26,10 @@ _NAMES: Final = (
     "epochs.feature:Epochs",
     "deep.feature:Deep",
     "deep.cold_keys:ColdKeys",
-    "stalls.feature:Settling",  # after the features that add to the final phase, so that no transaction is open
+    "stalls.feature:Stalls",  # after the features that add to the final phase, so that no transaction is open
     "evidence.feature:MvccEvidence",  # before FeedWatch, which records the safe point that is left
-    "backups.feature:Backups",  # likewise; its last restore follows Settling, which resolves locks
-    # after Settling, which resolves locks; before LongValues, so that it records the bytes in the store
+    "backups.feature:Backups",  # likewise; its last restore follows Stalls, which resolves locks
+    # after Stalls, which resolves locks; before LongValues, so that it records the bytes in the store
     "feed.feature:FeedWatch",
     "features.fail_fast:FailFast",
     "features.give_up:GiveUp",  # it must see the end of all that belongs to the main phase

@@ -45,7 +45,7 @@ def _watches(spec: RunSpec) -> bool:
     return spec.probes or needs_setup(spec.nemesis, Setup.PROBES)
 
 
-class Settling(RecordedCheck):
+class Stalls(RecordedCheck):
     """The check for stalls. ``settle`` follows the final reads, so these reads still meet what the faults have left.
 
     If the probes themselves fail, the run goes on without them. The verdict is then unknown, unless only the default

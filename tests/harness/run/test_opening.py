@@ -12,7 +12,7 @@ from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.shrink.simulated import simulate_and_judge
-from quorumquake.harness.stalls.feature import Settling
+from quorumquake.harness.stalls.feature import Stalls
 from quorumquake.nemesis.registry import FAULTS
 
 THREE = {"partition", "kill", "clock-skew"}
@@ -85,8 +85,8 @@ def test_the_simulation_has_probes_for_a_bug_that_only_they_see():
     [({}, True), ({"nemesis": "none"}, True), ({"nemesis": "stale-lease"}, False)],
 )
 def test_new_servers_are_probed_if_they_must_recover(options, has_probes, monkeypatch):
-    monkeypatch.setattr(Settling, "_prepare", lambda _: True)
-    (settling,) = (each for each in features_of(spec_in_docker(**options)).each if isinstance(each, Settling))
+    monkeypatch.setattr(Stalls, "_prepare", lambda _: True)
+    (settling,) = (each for each in features_of(spec_in_docker(**options)).each if isinstance(each, Stalls))
     assert settling.join() is has_probes
 
 
@@ -97,8 +97,8 @@ def test_probes_that_fail_make_a_run_unknown_only_if_the_user_named_them(is_name
     async def fail(*_):
         raise EnvironmentFailure("PD has not answered")
 
-    monkeypatch.setattr(Settling, "applies", staticmethod(lambda _: True))
-    monkeypatch.setattr(Settling, "_open_probes", fail)
+    monkeypatch.setattr(Stalls, "applies", staticmethod(lambda _: True))
+    monkeypatch.setattr(Stalls, "_open_probes", fail)
     results, _ = simulate_and_judge(make_spec("bank", nemesis="none", time_limit=2, seed=1, probes=is_named))
     assert results.valid == valid
     assert any("PD has not answered" in each for each in results.warnings) is not is_named

@@ -14,7 +14,7 @@ from quorumquake.cluster.tikv.settings.timers import timers_of
 from quorumquake.harness.records.stalls.bound import Timers
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.shrink.simulated import simulate_and_judge
-from quorumquake.harness.stalls.feature import Settling
+from quorumquake.harness.stalls.feature import Stalls
 
 RUN_S = 60
 QUICK = Timers(1_000, 1_000, 1_000, 1_000, 3_000, region_heartbeat_ms=2_000, stale_check_ms=0)
@@ -34,8 +34,8 @@ class Bench:
             return await write(*arguments)
 
         self._patch(SimProbes, "write", cure)
-        self._patch(Settling, "_looks_first", True)
-        self._patch(Settling, "_watch", lambda *_: asyncio.sleep(0))
+        self._patch(Stalls, "_looks_first", True)
+        self._patch(Stalls, "_watch", lambda *_: asyncio.sleep(0))
 
     def plant(self, method, wrong, applies=lambda route, store, *_: (route.id, store) == (1, "kv3")):
         right = getattr(SimProbes, method)

@@ -16,7 +16,7 @@ from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.harness.records.stalls.probes import PROBES, ReplicaState, Sweep
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.shrink.simulated import simulate_and_judge
-from quorumquake.harness.stalls.feature import Settling
+from quorumquake.harness.stalls.feature import Stalls
 from quorumquake.harness.stalls.routing import Router
 
 ROUTE = Route(1, b"", b"", (1, 1), "kv2", {"kv1": 1, "kv2": 2, "kv3": 3}, (("kv1", "kv2", "kv3"),))
@@ -172,7 +172,7 @@ def test_probes_that_fail_leave_the_other_verdicts_alone(monkeypatch):
 def test_on_a_cluster_of_the_user_probes_write_only_below_the_prefix(monkeypatch):
     right = SimProbes.write
     keys = []
-    monkeypatch.setattr(Settling, "_creates_cluster", False)
+    monkeypatch.setattr(Stalls, "_creates_cluster", False)
     monkeypatch.setattr(SimProbes, "write", lambda *arguments: keys.append(arguments[3]) or right(*arguments))
     verdicts, settles, _ = probed()
     assert (verdicts["progress"].valid, settles) == (True, [])
